@@ -20,7 +20,6 @@ consumed in that time. That is so if a declaration allows 1 to 3 outputs for an 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple
@@ -31,7 +30,7 @@ from pipeline.applications.counting.imbalances import Imbalance, Occasion, list_
 from pipeline.applications.counting.kept_ledger import recall_ledger
 from pipeline.applications.counting.transactions import PartitionInput
 from pipeline.model.affected_range import AffectedRange
-from pipeline.model.grouping import group_rows
+from pipeline.model.grouping import group_rows, group_values
 from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Query, Span
 from pipeline.silver.facts import Facts
@@ -137,14 +136,13 @@ class ImbalanceRanges:
 def _read_aborted_input(
     facts: Facts, imbalances: Sequence[Imbalance]
 ) -> dict[PartitionKey, list[_AbortedInput]]:
-    inputs: dict[PartitionKey, list[PartitionInput]] = defaultdict(list)
-    for imbalance in imbalances:
-        if imbalance.occasion is Occasion.ABORTED_INPUT:
-            for txn in imbalance.transactions:
-                for part in txn.inputs:
-                    inputs[PartitionKey(imbalance.balance.copy, part.topic, part.partition)].append(
-                        part
-                    )
+    inputs = group_values(
+        (PartitionKey(imbalance.balance.copy, part.topic, part.partition), part)
+        for imbalance in imbalances
+        if imbalance.occasion is Occasion.ABORTED_INPUT
+        for txn in imbalance.transactions
+        for part in txn.inputs
+    )
     spans = []
     for key, parts in inputs.items():
         low = min(part.start_offset for part in parts)

@@ -24,7 +24,7 @@ from pipeline.applications.records.formats import Decoder, load_decoder
 from pipeline.applications.records.matching import read_transactions, share_logs
 from pipeline.applications.records.request import LogWindow
 from pipeline.model.delivery import AbortedOutput, Delivery
-from pipeline.model.grouping import group_rows
+from pipeline.model.grouping import group_rows, group_values
 from pipeline.model.keys import Partition
 from pipeline.model.query import Span
 from pipeline.replay.markers.abort_causes import list_marker_causes
@@ -85,10 +85,8 @@ def _search(
         & F.expr(f"effect = 'lost' AND cause = '{MissingCause.NEVER_ARRIVED}' AND is_exact")
     )
     matches = describe_aborts(run, _match(events, lost, aborted), aborted)
-    by_input: dict[Partition, list[AbortedOutput]] = {}
-    for row, aborted_output in sorted(matches, key=lambda match: match[0].rank):
-        by_input.setdefault(Partition(row.topic, row.partition), []).append(aborted_output)
-    return by_input
+    matches.sort(key=lambda match: match[0].rank)
+    return group_values((Partition(row.topic, row.partition), abort) for row, abort in matches)
 
 
 def _cover_losses(judgement: PipelineJudgement) -> list[LogWindow]:

@@ -127,12 +127,7 @@ def read_csv(file: File, names: Sequence[str]) -> Iterator[Piece]:
     if not any(head[header.line :]):
         return
     for batch, lines in _read_csv_batches(file, header):
-        cells = {}
-        for name, place in places.items():
-            try:
-                cells[name] = _unquote(decode_texts(batch.column(place)))
-            except BadValue as error:
-                raise explain_value(error, name, lines) from None
+        cells = {name: _unquote(texts) for name, texts in _decode_columns(batch, places, lines)}
         yield _drop_decorations(Piece(cells, lines), [header.names[at] for at in places.values()])
 
 
@@ -143,13 +138,17 @@ def read_rest_of_csv(file: File, names: Sequence[str]) -> Iterator[Piece]:
     places = {name.strip(): at for at, name in enumerate(header.names) if at not in declared}
     places.pop("", None)
     for batch, lines in _read_csv_batches(file, header):
-        cells = {}
-        for name, place in places.items():
-            try:
-                cells[name] = decode_texts(batch.column(place))
-            except BadValue as error:
-                raise explain_value(error, name, lines) from None
-        yield Piece(cells, lines)
+        yield Piece(dict(_decode_columns(batch, places, lines)), lines)
+
+
+def _decode_columns(
+    batch: pa.RecordBatch, places: Mapping[str, int], lines: Array
+) -> Iterator[tuple[str, pa.Array]]:
+    for name, place in places.items():
+        try:
+            yield name, decode_texts(batch.column(place))
+        except BadValue as error:
+            raise explain_value(error, name, lines) from None
 
 
 def _find_header(lines: Sequence[str], names: Sequence[str]) -> _Header:
