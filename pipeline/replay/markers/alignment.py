@@ -235,8 +235,7 @@ class Alignment:
         if not groups:
             return
         rest = np.concatenate(groups)
-        clock = estimate_clocks(index, groups, is_voter, self.originals >= 0)
-        counts, holders = index.find_holders(rest, clock.low_ms, clock.high_ms)
+        clock, counts, holders = estimate_clocks(index, groups, is_voter, self.originals >= 0)
         counts[clock.is_unknown] = 0
         holders[counts != 1] = -1
         self.low_ms[rest] = clock.low_ms

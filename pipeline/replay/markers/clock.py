@@ -55,8 +55,8 @@ class Clock(NamedTuple):
 
 def estimate_clocks(
     index: TimeIndex, groups: list[Longs], is_voter: Mask, may_be_repeat: Mask
-) -> Clock:
-    """Returns the clocks of the markers of some groups, one group after the other.
+) -> tuple[Clock, Longs, Longs]:
+    """Returns the clocks of the markers of some groups, one group after the other, and `find_holders` under them.
 
     A marker that may be a repeat can come at any time. If it fits no transaction, that says nothing about a clock.
     """
@@ -66,7 +66,8 @@ def estimate_clocks(
     votes = index.vote(voters, index.skew_ms)
     low_ms = np.repeat([vote.low_ms for vote in votes], sizes)
     high_ms = np.repeat([vote.high_ms for vote in votes], sizes)
-    fits = index.check_fit(markers, low_ms, high_ms)
+    counts, holders = index.find_holders(markers, low_ms, high_ms, any_sender=False)
+    fits = index.check_fit(markers, counts, holders)
     is_dated = fits | ~may_be_repeat[markers]
     clock = Clock(low_ms, high_ms, np.zeros_like(fits))
     for size, end in zip(sizes, np.cumsum(sizes), strict=True):
@@ -78,7 +79,11 @@ def estimate_clocks(
             for column, values in zip(clock, refined, strict=True):
                 column[part] = values
             _copy_bounds(clock, part, np.setdiff1d(np.arange(end - size, end), part))
-    return clock
+            counts[end - size : end] = 0
+    # In a healthy log, the first search has found all holders.
+    rest = np.flatnonzero(counts == 0)
+    counts[rest], holders[rest] = index.find_holders(markers[rest], low_ms[rest], high_ms[rest])
+    return clock, counts, holders
 
 
 def _copy_bounds(clock: Clock, sources: Longs, targets: Longs) -> None:
@@ -136,7 +141,9 @@ class _Refinement(NamedTuple):
         return self.times.vote([self.markers[voters]], reach_ms)[0]
 
     def _check_fit(self) -> Mask:
-        return self.times.check_fit(self.markers, self.clock.low_ms, self.clock.high_ms)
+        low_ms, high_ms, _ = self.clock
+        counts, holders = self.times.find_holders(self.markers, low_ms, high_ms, any_sender=False)
+        return self.times.check_fit(self.markers, counts, holders)
 
     def _find_doubtful(self, fits: Mask) -> Mask:
         """Flags the markers around which too few voters fit."""

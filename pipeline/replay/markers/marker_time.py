@@ -188,9 +188,8 @@ class TimeIndex:
             is_pending & (self.expected.prepare_leader_epoch[rows] <= coordinator_epoch)
         )
 
-    def check_fit(self, markers: Longs, low_ms: Longs, high_ms: Longs) -> Mask:
-        """Whether each marker is held by a transaction of its outcome, or by several, that its sender may end."""
-        counts, holders = self.find_holders(markers, low_ms, high_ms, any_sender=False)
+    def check_fit(self, markers: Longs, counts: Longs, holders: Longs) -> Mask:
+        """Whether each marker is held by a transaction of its outcome, or by several (see `find_holders`)."""
         is_same_outcome = self.expected.outcome[holders] == self.markers.type[markers]
         return np.asarray((counts > 1) | ((counts == 1) & is_same_outcome))
 
