@@ -69,6 +69,28 @@ class Chunk(NamedTuple):
         return self.data[start : start + size]
 
 
+class LogExtent:
+    """Follows one pass over a log. From `whole_from` on, no batch was missing or shortened by the cleaner."""
+
+    def __init__(self, start_offset: int) -> None:
+        self.first_offset: int | None = None
+        self.whole_from = self.end_offset = start_offset
+
+    def add(self, batches: BatchArrays) -> None:
+        if self.first_offset is None:
+            self.first_offset = int(batches.base_offset[0])
+        ends = batches.last_offset + 1
+        follows_hole = batches.base_offset > np.append(self.end_offset, ends[:-1])
+        is_thinned = batches.records_count < ends - batches.base_offset
+        hole_ends = np.append(batches.base_offset[follows_hole], ends[is_thinned])
+        self.whole_from = int(hole_ends.max(initial=self.whole_from))
+        self.end_offset = max(self.end_offset, int(ends[-1]))
+
+    def finish(self, end_offset: int) -> None:
+        if end_offset > self.end_offset:
+            self.whole_from = self.end_offset = end_offset
+
+
 def build_dtype(fields: Mapping[str, str]) -> np.dtype[Any]:
     """Returns the big-endian structure of fields that are declared with the letters of `struct`."""
     return np.dtype([(name, f">{code}") for name, code in fields.items()])

@@ -19,8 +19,8 @@ from pipeline.mirror.records.sequences import Hashes, map_file, spill
 from pipeline.replay.next_marker import UNKNOWN, BatchHeaders, BatchOutcomes, OutcomeTracker
 from pipeline.silver.record_reader import read_chunks
 from pipeline.storage.files import open_input
-from pipeline.wire.arrays import Array, BatchArrays, Chunk
-from pipeline.wire.batch import CONTROL_ABORT
+from pipeline.wire.arrays import Array, BatchArrays, Chunk, LogExtent
+from pipeline.wire.batch import CONTROL_ABORT, LOG_APPEND_TIME
 from pipeline.wire.errors import WireError
 from pipeline.wire.record_arrays import RecordArrays, locate_records
 
@@ -41,35 +41,13 @@ class LocatedRecords(NamedTuple):
     timestamps_ms: Array
 
 
-class _Extent:
-    """Follows the batches of one pass. From `whole_from` on, no offset was missing."""
-
-    def __init__(self, start_offset: int) -> None:
-        self.first_offset: int | None = None
-        self.whole_from = self.end_offset = start_offset
-
-    def add(self, batches: BatchArrays) -> None:
-        if self.first_offset is None:
-            self.first_offset = int(batches.base_offset[0])
-        ends = batches.last_offset + 1
-        follows_hole = batches.base_offset > np.append(self.end_offset, ends[:-1])
-        is_thinned = batches.records_count < ends - batches.base_offset
-        hole_ends = np.append(batches.base_offset[follows_hole], ends[is_thinned])
-        self.whole_from = int(hole_ends.max(initial=self.whole_from))
-        self.end_offset = max(self.end_offset, int(ends[-1]))
-
-    def finish(self, end_offset: int) -> None:
-        if end_offset > self.end_offset:
-            self.whole_from = self.end_offset = end_offset
-
-
 class MirrorLogReader:
     """Reads the batch headers of a log when it is made. Raises `UnreadableLog`."""
 
     def __init__(self, log: MirrorLog) -> None:
         self.log = log
         self._stable_offset_by_second: dict[int, int] = {}
-        extent = _Extent(log.copied_from)
+        extent = LogExtent(log.copied_from)
         tracker = OutcomeTracker()
         aborted: list[tuple[int, int, int]] = []
         for batches in _read_headers(log):
@@ -114,7 +92,7 @@ class MirrorLogReader:
 
     def _note_stable_offsets(self, batches: BatchArrays, outcomes: BatchOutcomes) -> None:
         """Notes the last stable offset after each batch that has a time of the broker's clock."""
-        has_broker_time = batches.is_control | (batches.timestamp_type == 1)
+        has_broker_time = batches.is_control | (batches.timestamp_type == LOG_APPEND_TIME)
         has_broker_time &= batches.max_timestamp_ms >= 0
         ends = batches.last_offset[has_broker_time] + 1
         first_open = np.maximum.accumulate(outcomes.ended_at).searchsorted(ends)
@@ -129,7 +107,7 @@ class MirrorLogReader:
         return next((1000 * second for second, stable in seconds if stable > offset), None)
 
     def read_records(self) -> Iterator[LocatedRecords]:
-        self._extent = _Extent(self.log.copied_from)
+        self._extent = LogExtent(self.log.copied_from)
         for chunk in chain(_read_unfetched(self.log), *map(read_chunks, self.log.tasks)):
             self._extent.add(chunk.arrays)
             yield from self._locate_records(chunk)
@@ -150,7 +128,7 @@ class MirrorLogReader:
             is_unread[records.batch] = False
             offsets = batches.base_offset[records.batch] + records.offset_delta
             timestamps_ms = np.where(
-                batches.timestamp_type[records.batch] == 1,
+                batches.timestamp_type[records.batch] == LOG_APPEND_TIME,
                 batches.max_timestamp_ms[records.batch],
                 batches.base_timestamp_ms[records.batch] + records.timestamp_delta,
             )

@@ -7,14 +7,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from typing import NamedTuple
 
-import numpy as np
-
 from pipeline.bronze.cluster.client import Client
-from pipeline.bronze.cluster.fetch.batches import (
-    BatchReader,
-    NotFetched,
-    ask_leaders,
-)
+from pipeline.bronze.cluster.fetch.batches import BatchReader, NotFetched, ask_leaders
 from pipeline.bronze.cluster.messages import EARLIEST, LATEST, TopicPartition
 from pipeline.replay.coordinator.transaction_state import (
     LIST_SEPARATOR,
@@ -22,8 +16,9 @@ from pipeline.replay.coordinator.transaction_state import (
     TxnRecord,
 )
 from pipeline.replay.log_coverage import ALWAYS, NEVER
-from pipeline.wire.arrays import Chunk
-from pipeline.wire.batch import Damage
+from pipeline.wire.arrays import Chunk, LogExtent
+from pipeline.wire.batch import LOG_APPEND_TIME, Damage
+from pipeline.wire.examine import read_from
 from pipeline.wire.internal_topics import txn_state
 from pipeline.wire.internal_topics.keyed import decode_each, find_data_batches
 from pipeline.wire.limits import MIB
@@ -39,7 +34,6 @@ MOST_BYTES, MOST_SECONDS = 128 * MIB, 10
 _LIMITS = f"this command stops reading after {MOST_BYTES // MIB} MiB or {MOST_SECONDS} seconds"
 _PATIENCE_S = 1.0
 _DATING_OFFSETS = 5_000
-_LOG_APPEND_TIME = 1
 _PRODUCER_ID = slice(2, 10)
 _VALUE_VERSIONS = (b"\0\0", b"\0\1")
 """A value of `__transaction_state` that begins with one of these versions has its producer id at that place."""
@@ -129,7 +123,7 @@ class HangLogs:
         end = min(start + _DATING_OFFSETS, txn.high_watermark)
         part = self._read(TopicPartition(txn.topic, txn.partition), start, end)
         for batches in (chunk.arrays for chunk in part.chunks) if part else ():
-            is_stamped = batches.is_control | (batches.timestamp_type == _LOG_APPEND_TIME)
+            is_stamped = batches.is_control | (batches.timestamp_type == LOG_APPEND_TIME)
             if is_stamped.any():
                 return int(batches.max_timestamp_ms[is_stamped][0])
         return None
@@ -174,7 +168,11 @@ class HangLogs:
         except NotFetched as error:
             self.failures[key.topic] = error.cause
             return None
-        return LogPart(chunks, _find_unbroken_offset(chunks, start_offset, end_offset), end_offset)
+        extent = LogExtent(start_offset)
+        for chunk in chunks:
+            extent.add(chunk.arrays)
+        extent.finish(end_offset)
+        return LogPart(chunks, extent.whole_from, end_offset)
 
     def has_time(self) -> bool:
         """Whether the time limit allows more work on the coordinators' logs. If not, that is noted as a failure."""
@@ -218,23 +216,11 @@ class HangLogs:
 
 def _verify_batches(data: bytes) -> list[Chunk]:
     chunks = []
-    for item in scan(lambda position, size: data[position : position + size], len(data)):
+    for item in scan(read_from(data), len(data)):
         if isinstance(item, Damage):
             raise NotFetched(f"it holds a batch that cannot be read ({item.reason})")
         chunks.append(item)
     return chunks
-
-
-def _find_unbroken_offset(chunks: Iterable[Chunk], start_offset: int, end_offset: int) -> int:
-    """Returns the offset after the last hole, and after the last batch that the cleaner changed."""
-    unbroken_offset = next_offset = start_offset
-    for batches in (chunk.arrays for chunk in chunks):
-        ends = batches.last_offset + 1
-        after_holes = batches.base_offset[batches.base_offset > np.append(next_offset, ends[:-1])]
-        after_changes = ends[batches.records_count < ends - batches.base_offset]
-        unbroken_offset = int(np.append(after_holes, after_changes).max(initial=unbroken_offset))
-        next_offset = int(ends[-1])
-    return unbroken_offset if next_offset >= end_offset else end_offset
 
 
 def _to_record(entry: txn_state.TxnEntry, offset: int, chunk: Chunk, index: int) -> TxnRecord:
