@@ -386,7 +386,8 @@ def _fetch_share(
 
 def _share_refusals(logs: Sequence[LogCopy]) -> None:
     """Marks all partitions of a refused topic as failed. Empty ones need no Fetch request, so they saw no error."""
-    refusals = {log.failure.topic: log.failure for log in logs if log.failure and log.is_refused}
+    failures = (log.failure for log in logs if log.failure)
+    refusals = {failure.topic: failure for failure in failures if failure.is_denied}
     for log in logs:
         if refusal := refusals.get(log.task.partition.topic):
             log.failure = refusal.model_copy(update={"partition": log.task.partition.partition})

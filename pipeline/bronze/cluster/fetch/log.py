@@ -22,7 +22,6 @@ from pipeline.bronze.cluster.fetch.batches import (
     LogStartMoved,
     NotFetched,
     Piece,
-    ReadRefused,
 )
 from pipeline.bronze.cluster.fetch.own_files import PARTITION_FILES
 from pipeline.bronze.cluster.fetch.segments import MAX_LOG_BYTES, SMALL_BYTES, join_segments
@@ -204,17 +203,12 @@ def write_state(folder: str, state: LogState) -> None:
 
 @dataclass
 class LogCopy:
-    """A replica's folder before or after its fetch.
-
-    Attributes:
-        is_refused: The `failure` is that the user may not read the topic.
-    """
+    """A replica's folder before or after its fetch."""
 
     task: LogTask
     state: LogState
     noticed: TaskNotes
     failure: Failure | None = None
-    is_refused: bool = False
 
     @property
     def next_offset(self) -> int:
@@ -313,7 +307,6 @@ def fetch_log(
             break
         except NotFetched as error:
             log.failure = error.to_failure(*task.partition.key)
-            log.is_refused = isinstance(error, ReadRefused)
             if isinstance(error, LogStartMoved):
                 start = min(error.log_start_offset, task.end_offset)
                 log.task = task._replace(
