@@ -13,9 +13,11 @@ from typing import NamedTuple
 
 MAX_INT32 = 2**31 - 1
 MAX_INT64 = 2**63 - 1
+TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]{1,249}")
+"""The names that Kafka allows."""
 
 _DIRECTORY = re.compile(
-    r"(?P<topic>[a-zA-Z0-9._-]{1,249})-(?P<partition>[0-9]{1,10})"
+    rf"(?P<topic>{TOPIC_NAME.pattern})-(?P<partition>[0-9]{{1,10}})"
     r"(?:\.[0-9a-f]{32}-(?P<suffix>future|delete|stray))?"
 )
 _FILE = re.compile(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import re
 from collections.abc import Mapping
 from enum import Enum
 from typing import NamedTuple
@@ -16,9 +15,6 @@ LATEST = -1
 EARLIEST = -2
 EARLIEST_LOCAL = -4
 """The special times of ListOffsets."""
-
-TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]{1,249}")
-"""The names that Kafka allows."""
 
 
 class Unreachable(AuditError):

@@ -22,6 +22,7 @@ from pipeline.wire.internal_topics.group_members import (
     Topology,
 )
 from pipeline.wire.internal_topics.group_offsets import GroupRecord, select_consumers
+from pipeline.wire.log_dir import TOPIC_NAME
 from schemas.codes import GroupRecordType
 
 _NOT_UNDERSTOOD = (KeyError, TypeError, ValueError, AttributeError, RecursionError)
@@ -137,7 +138,7 @@ def _check_text(text: str) -> str:
 
 
 def _check_topic(topic: str) -> str:
-    if not group_members.TOPIC_NAME.fullmatch(topic):
+    if not TOPIC_NAME.fullmatch(topic):
         raise ValueError("an impossible topic name")
     return topic
 

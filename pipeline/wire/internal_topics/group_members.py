@@ -11,17 +11,16 @@ values `ConsumerGroupCurrentMemberAssignment`, `StreamsGroupCurrentMemberAssignm
 from __future__ import annotations
 
 import base64
-import re
 import uuid
 from collections.abc import Callable
 from typing import NamedTuple, TypeVar
 
 from pipeline.wire.cursor import Cursor
 from pipeline.wire.errors import WireError
+from pipeline.wire.log_dir import TOPIC_NAME
 
 CONSUMER_PROTOCOL_TYPE = "consumer"
 STREAMS_ASSIGNOR = "stream"
-TOPIC_NAME = re.compile(r"[a-zA-Z0-9._-]{1,249}")
 _HIGHEST_STREAMS_SUBSCRIPTION = 11
 _EPOCHS_AND_STATE_BYTES = 9
 _Value = TypeVar("_Value")

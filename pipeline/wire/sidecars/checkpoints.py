@@ -11,9 +11,9 @@ import re
 
 from pipeline.wire.cursor import decode_text
 from pipeline.wire.errors import WireError
+from pipeline.wire.log_dir import TOPIC_NAME
 
 _INTEGER = re.compile(r"-?[0-9]{1,19}")
-_TOPIC = re.compile(r"[a-zA-Z0-9._-]{1,249}")
 _VERSION = 0
 _KNOWN_PROPERTIES = frozenset({"version", "cluster.id", "node.id", "broker.id", "directory.id"})
 
@@ -22,7 +22,7 @@ def read_offset_checkpoint(data: bytes) -> dict[tuple[str, int], int]:
     """Returns the offsets of a replication, recovery-point, log-start or cleaner checkpoint, by topic and partition."""
     offsets = {}
     for topic, partition, offset in _parse_rows(data, 3):
-        if _TOPIC.fullmatch(topic) is None:
+        if TOPIC_NAME.fullmatch(topic) is None:
             raise WireError("an entry has no valid topic name")
         offsets[topic, _parse_integer(partition)] = _parse_integer(offset)
     return offsets

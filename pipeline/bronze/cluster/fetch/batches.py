@@ -25,7 +25,7 @@ from pipeline.bronze.inputs.fetch_notes import Change, Failure
 from pipeline.model.attempts import grow_pauses, pace_attempts
 from pipeline.model.grouping import group_rows
 from pipeline.wire.batch import TRANSACTIONAL_MASK
-from pipeline.wire.header import HEADER, LEGACY_MIN_LENGTH, LOG_OVERHEAD, MIN_LENGTH
+from pipeline.wire.header import HEADER, LEGACY_MIN_LENGTH, LOG_OVERHEAD, MAGIC_AT, MIN_LENGTH
 from pipeline.wire.limits import MIB
 
 PATIENCE_S = 15.0
@@ -46,7 +46,6 @@ _ANSWERS_PER_SECOND = 4
 """Under a low rate, answers are made so small that the traffic is even."""
 _PREFIX = struct.Struct(">qiib")
 """Offset, length, leader epoch and magic. The formats before 2 have their checksum in place of the epoch."""
-_MAGIC_AT = 16
 _FLAGS_AT = 22
 """The low byte of a batch's attributes."""
 
@@ -524,7 +523,7 @@ def _cut_piece(broker: int, answer: Fetched, start_offset: int, end_offset: int)
         if is_damaged or batch.base_offset >= end_offset:
             break
         batches.append(batch)
-        if records[size + _FLAGS_AT] & TRANSACTIONAL_MASK and records[size + _MAGIC_AT] == 2:
+        if records[size + _FLAGS_AT] & TRANSACTIONAL_MASK and records[size + MAGIC_AT] == 2:
             has_transactions = True
         start_offset = batch.last_offset + 1
         size = end

@@ -20,7 +20,6 @@ from pipeline.bronze.cluster.messages import (
     EARLIEST,
     EARLIEST_LOCAL,
     LATEST,
-    TOPIC_NAME,
     Metadata,
     PartitionInfo,
     Refusal,
@@ -35,6 +34,7 @@ from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.redpanda import is_redpanda
 from pipeline.settings.config import Config
 from pipeline.settings.patterns import find_unmatched, fits, split, suggest
+from pipeline.wire.log_dir import TOPIC_NAME
 from pipeline.wire.sidecars.visit_file import Visit
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 
@@ -78,9 +78,8 @@ class Planner:
             if self.is_wanted(key.topic)
         }
         self.partition_counts = Counter(key.topic for key in self._partitions)
-        if not all(
-            map(TOPIC_NAME.fullmatch, self.partition_counts)
-        ):  # They become names of folders.
+        # They become names of folders.
+        if not all(map(TOPIC_NAME.fullmatch, self.partition_counts)):
             raise AuditError(
                 "the cluster lists a topic whose name contains characters that Kafka does "
                 "not allow. Nothing was fetched, because topic names become folder names. "

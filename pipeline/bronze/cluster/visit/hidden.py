@@ -21,7 +21,6 @@ from typing import NamedTuple
 from pipeline.bronze.cluster.client import Client
 from pipeline.bronze.cluster.login.sasl import MSK_IAM
 from pipeline.bronze.cluster.messages import (
-    TOPIC_NAME,
     AclPattern,
     Metadata,
     PartitionInfo,
@@ -34,6 +33,7 @@ from pipeline.bronze.cluster.visit.requests import Requests, VisitObstacle, expl
 from pipeline.model.advice import ACL_WARNING, USE_TOPIC_SCOPE
 from pipeline.model.text import join_first
 from pipeline.settings.patterns import find_unmatched, fits, split, suggest
+from pipeline.wire.log_dir import TOPIC_NAME
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 
 _PROBE_ENDING = "-0-audit-probe"
