@@ -6,6 +6,7 @@ import os
 import posixpath
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 import google_crc32c
@@ -168,6 +169,26 @@ def read_sections(path: str, name: str = "") -> Sections | None:
         return _scan_text(file, path, name or path, is_packed=is_packed)
 
 
+class _SectionTotals:
+    """What the pieces of one section have shown so far. `Dump` explains the attributes."""
+
+    def __init__(self) -> None:
+        self.last_offset = -1
+        self.open_txns: list[str] = []
+        self.open_count = 0
+
+    def add(self, piece: Section) -> None:
+        if piece.batches:
+            self.last_offset = piece.batches[-1].last_offset
+        open_txns = [
+            f"producer {entry.producer_id} from offset {entry.current_txn_first_offset}"
+            for entry in piece.snapshots
+            if entry.current_txn_first_offset >= 0
+        ]
+        self.open_txns = [*self.open_txns, *open_txns][:SHOWN_TRANSACTIONS]
+        self.open_count += len(open_txns)
+
+
 def _scan_text(file: Opened, path: str, name: str, *, is_packed: bool) -> Sections:
     digest = 0
 
@@ -178,21 +199,18 @@ def _scan_text(file: Opened, path: str, name: str, *, is_packed: bool) -> Sectio
             yield block
 
     window = TextWindow(read_and_digest())
+    make_place = partial(TextPlace, is_packed, digest=0, file_size=file.size, source=path)
     dumps: list[Dump] = []
     failed_indexes = []
     empty_snapshots = []
     tallies: list[FlawedLines] = []
     console_counts: Counter[str] = Counter()
-    open_txns: list[str] = []
-    open_count = foreign_count = 0
-    last_offset = -1
+    totals = _SectionTotals()
+    foreign_count = 0
     for section, lines, is_skimmed in outline_text(window):
         if section.kind == "console" and section.entries:
             console_counts[str(section.topic)] += len(section.entries)
-        listed = _list_open_txns(section)
-        open_txns = [*open_txns, *listed][:SHOWN_TRANSACTIONS]
-        open_count += len(listed)
-        last_offset = section.batches[-1].last_offset if section.batches else last_offset
+        totals.add(section)
         if not section.is_finished:
             continue
         if not is_skimmed:
@@ -201,32 +219,24 @@ def _scan_text(file: Opened, path: str, name: str, *, is_packed: bool) -> Sectio
             failed_indexes.append(_describe_index(section, section.index_failure))
         is_empty = _is_empty_log(section)
         if is_empty or section.kind in ("log", "snapshot", "txnindex"):
-            size = section.end - section.position
             starts = {0: section.line} if is_packed else lines
             dump = Dump(
                 *_choose_names(section, name),
-                place=TextPlace(
-                    is_packed,
-                    section.position,
-                    size,
-                    digest=0,
-                    file_size=file.size,
-                    lines=starts,
-                    source=path,
-                ),
+                place=make_place(section.position, section.end - section.position, lines=starts),
                 is_log=is_empty or section.kind == "log",
                 is_empty=is_empty,
-                last_offset=last_offset,
-                open_txns=open_txns,
-                open_count=open_count,
+                last_offset=totals.last_offset,
+                open_txns=totals.open_txns,
+                open_count=totals.open_count,
             )
             dumps.append(dump)
-        open_txns, open_count, last_offset = [], 0, -1
-        segment = parse_file(_split_path(section)[-1])
-        if segment and segment.kind == "snapshot" and not (section.kind or segment.suffix):
-            printed_dir, partition, *_ = _choose_names(section, name)
-            empty_snapshots.append(EmptySnapshot(printed_dir, partition, segment.base_offset))
-        foreign_count += not (section.kind or segment)
+        elif section.kind is None:
+            if (segment := parse_file(_split_path(section)[-1])) is None:
+                foreign_count += 1
+            elif segment.kind == "snapshot" and not segment.suffix:
+                printed_dir, partition, *_ = _choose_names(section, name)
+                empty_snapshots.append(EmptySnapshot(printed_dir, partition, segment.base_offset))
+        totals = _SectionTotals()
         _check_counts(len(dumps) + len(empty_snapshots), foreign_count, section.line)
     doubts = describe_flaws(
         tallies,
@@ -235,12 +245,8 @@ def _scan_text(file: Opened, path: str, name: str, *, is_packed: bool) -> Sectio
         has_dump=not all(dump.is_empty for dump in dumps),
     )
     dumps = [dump._replace(place=dump.place._replace(digest=digest)) for dump in dumps]
-    return Sections(
-        dumps,
-        doubts,
-        failed_indexes=list(_locate_logs(failed_indexes, dumps)),
-        empty_snapshots=empty_snapshots,
-    )
+    failed_indexes = list(_locate_logs(failed_indexes, dumps))
+    return Sections(dumps, doubts, failed_indexes=failed_indexes, empty_snapshots=empty_snapshots)
 
 
 def _locate_logs(indexes: list[FailedIndex], dumps: list[Dump]) -> Iterator[FailedIndex]:
@@ -273,14 +279,6 @@ def _describe_index(section: Section, line: int) -> FailedIndex:
     *folders, base_name = _split_path(section)
     partition = sanitise(folders[-1]) if folders and parse_name(folders[-1]) else None
     return FailedIndex(partition, f"{base_name.partition('.')[0]}.log", line)
-
-
-def _list_open_txns(section: Section) -> list[str]:
-    return [
-        f"producer {entry.producer_id} from offset {entry.current_txn_first_offset}"
-        for entry in section.snapshots
-        if entry.current_txn_first_offset >= 0
-    ]
 
 
 def _is_empty_log(section: Section) -> bool:

@@ -12,6 +12,7 @@ import gzip
 import io
 import zlib
 from collections.abc import Generator, Iterator
+from contextlib import suppress
 from typing import Any
 
 from pipeline.storage.archives import MAX_RATIO, RATIO_FROM_BYTES
@@ -37,20 +38,13 @@ def is_gzip(file: Opened) -> bool:
     return file.read_at(0, len(_GZIP_MAGIC)) == _GZIP_MAGIC
 
 
-def read_file_size(source: str) -> int:
-    with open_input(source) as file:
-        return file.size
-
-
 def read_head(file: Opened) -> bytes:
     """Returns the first bytes of a file after unpacking, as far as they can be unpacked."""
     head = b""
     stream = _open_unpacked(file, SNIFFED_BYTES)
-    try:
+    with suppress(*_GZIP_ERRORS):  # If it is a dump, `unpack_blocks` reports the damage.
         while more := stream.read1(SNIFFED_BYTES - len(head)):
             head += more
-    except _GZIP_ERRORS:
-        return head  # If it is a dump, `unpack_blocks` reports the damage.
     return head
 
 
@@ -126,7 +120,8 @@ def _read_packed(place: TextPlace, start: int, end: int) -> Iterator[bytes]:
     paused = _paused.pop(key, None)
     _paused.clear()
     if paused is None or paused[0] > start:
-        _check_unchanged(place, read_file_size(place.source))
+        with open_input(place.source) as file:
+            _check_unchanged(place, file.size)
         paused = (0, b"", read_blocks(place.source))
     position, block, blocks = paused
     while position + len(block) < end:
