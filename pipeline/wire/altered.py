@@ -95,9 +95,8 @@ def find_cause(read_at: ReadAt, size: int, damage: Damage, *, is_active: bool = 
     if damage.reason == "zero_tail":
         return None if damage.position or is_active else ONLY_ZEROS
     content = read_at(damage.position, min(DEFAULT_LIMITS.chunk_bytes, size - damage.position))
-    if _is_batch(
-        content
-    ):  # Its bytes are intact, so the damage is its offset or its place in the log.
+    if _is_batch(content):
+        # Its bytes are intact, so the damage is its offset or its place in the log.
         return None
     if damage.position == 0:
         head = content[:HEAD_BYTES]

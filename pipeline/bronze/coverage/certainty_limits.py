@@ -141,15 +141,10 @@ def _describe_not_judged(
     for name in names[:NAMED]:
         more = sum(row.place_count for row in files[name]) - 1
         rest = f", and {format_count(more, 'more place')} like it" if more else ""
-        yield (
-            f"{name} {verb} {files[name][0].explanation}{rest}",
-            [name],
-        )
+        yield f"{name} {verb} {files[name][0].explanation}{rest}", [name]
     if others := names[NAMED:]:
-        yield (
-            f"{format_count(len(others), 'more file')} could not be checked for the same reason",
-            others,
-        )
+        more_files = format_count(len(others), "more file")
+        yield f"{more_files} could not be checked for the same reason", others
 
 
 def find_exported_copies(plan: Plan) -> set[int]:

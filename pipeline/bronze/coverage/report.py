@@ -142,9 +142,7 @@ def _select_missing_pieces(facts: ReadFiles) -> list[MissingPiece]:
         return []
     altered = find_altered_dirs(facts.plan, facts.unreadable)
     copied = {_get_partition(replica) for replica in facts.plan.replicas if replica.has_log}
-    replayed = {
-        (log.copy, log.topic, log.partition): log for log in facts.replicas if log.is_replayed
-    }
+    replayed = {log.key: log for log in facts.replicas if log.is_replayed}
 
     def is_needed(piece: MissingPiece) -> bool:
         """Another replica stands in for a cut one only if it reaches that one's high watermark."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
@@ -11,6 +10,7 @@ import pyarrow as pa
 
 from pipeline.bronze.ingest.entry import build_batch_of_kind, get_row_kind
 from pipeline.bronze.inputs.inventory import Plan
+from pipeline.model.grouping import group_values
 from pipeline.replay.columns import UNSET, Longs
 from pipeline.replay.combined import sort_rows
 from pipeline.storage.arrow_arrays import to_longs
@@ -21,10 +21,8 @@ Snapshots = Mapping[int, Sequence[int]]
 
 
 def list_snapshots(plan: Plan) -> Snapshots:
-    offsets = defaultdict(list)
-    for file in plan.files:
-        if file.kind == "snapshot":
-            offsets[file.replica_id].append(file.base_offset)
+    snapshots = (file for file in plan.files if file.kind == "snapshot")
+    offsets = group_values((file.replica_id, file.base_offset) for file in snapshots)
     return {replica_id: sorted(own) for replica_id, own in offsets.items()}
 
 

@@ -160,9 +160,8 @@ def _is_damage_of_copy(task: Task, damage: Damage) -> bool:
     """Whether the fetch would have noted this damage if the broker had sent it."""
     if not task.was_fetched_intact or damage.reason == ALTERED:
         return False
-    if (
-        task.is_stripped
-    ):  # Its blocks have checksums, so all other damage is what the fetch has marked.
+    if task.is_stripped:
+        # Its blocks have checksums, so all other damage is what the fetch has marked.
         return damage.reason == "offset_regression"
     return is_damage(damage.reason)
 

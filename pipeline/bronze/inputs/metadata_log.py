@@ -124,9 +124,8 @@ class _Reader:
             indexes = {file.base_offset: file.path for file in files if file.kind == "index"}
             offset = read_last_offset(last.path, last.base_offset, indexes.get(last.base_offset))
             end = last.base_offset if offset is None else offset + 1
-        return max(
-            (epoch for epoch, start in replica.leader_epochs if start < end), default=-1
-        ), end
+        epochs = (epoch for epoch, start in replica.leader_epochs if start < end)
+        return max(epochs, default=-1), end
 
     def _read(self, file: SourceFile) -> MetadataPart:
         self._decode([file])
@@ -144,11 +143,9 @@ def _select_segments(files: Iterable[SourceFile]) -> list[SourceFile]:
 
 def _estimate_cost(file: SourceFile) -> int:
     """A compressed archive is unpacked once if its files stay in one task."""
-    return (
-        0
-        if is_forward_only(file.path)
-        else estimate_cost(file.path) + file.size // _BYTES_WORTH_A_READ
-    )
+    if is_forward_only(file.path):
+        return 0
+    return estimate_cost(file.path) + file.size // _BYTES_WORTH_A_READ
 
 
 def _read_file(file: SourceFile) -> MetadataPart:

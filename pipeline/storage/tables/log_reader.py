@@ -223,11 +223,10 @@ def join_into_steps(pieces: Iterable[pa.Table]) -> Iterator[pa.Table]:
             if step and (row_count + len(rows) > STEP_ROWS or size_bytes > _STEP_BYTES // 2):
                 yield _concatenate(step)
                 step = []
-                row_count = 0
-                size_bytes = 0
+                row_count = size_bytes = 0
             step.append(rows)
-            row_count = row_count + len(rows)
-            size_bytes = size_bytes + piece_bytes * len(rows) // len(piece)
+            row_count += len(rows)
+            size_bytes += piece_bytes * len(rows) // len(piece)
     if step:
         yield _concatenate(step)
 

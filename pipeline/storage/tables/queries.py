@@ -141,11 +141,9 @@ class RunQueries:
             return self._views.enter_context(register_view(to_frame(self._spark, scan, needed_ids)))
 
         is_one_run = [part.run_id for part in scan.parts] == [self._tables.run_id]
-        return (
-            self._memo.compute_once((table.name, columns, needed_ids), register)
-            if is_one_run
-            else register()
-        )
+        if is_one_run:
+            return self._memo.compute_once((table.name, columns, needed_ids), register)
+        return register()
 
 
 def _list_replica_ids(query: Query[Any], arguments: Arguments) -> set[int] | None:

@@ -30,6 +30,7 @@ def describe_transactions(lines: Iterable[str]) -> list[str]:
         if offset is None:
             continue
         last_offset = offset
+        is_transactional = fields.get("istransactional") == "true"
         if producer_id is not None and (marker or fields.get("iscontrol") == "true"):
             if (first := first_offsets.pop((log, producer_id), None)) is not None:
                 ended.append(
@@ -37,10 +38,7 @@ def describe_transactions(lines: Iterable[str]) -> list[str]:
                     f"{offset}"
                 )
                 marker_offset = offset
-        elif producer_id is not None and (
-            fields.get("istransactional"),
-            fields.get("iscontrol"),
-        ) == ("true", "false"):
+        elif producer_id is not None and is_transactional and fields.get("iscontrol") == "false":
             first_offsets.setdefault((log, producer_id), offset)
         if marker and offset == marker_offset:
             ended[-1] += f" ({marker[1]})"

@@ -64,9 +64,8 @@ class Tls:
         else:
             context.load_verify_locations(cadata=self.trusted)
         if self.identity is not None:
-            with tempfile.NamedTemporaryFile(
-                buffering=0
-            ) as file:  # `ssl` takes keys only as files.
+            # `ssl` takes keys only as files.
+            with tempfile.NamedTemporaryFile(buffering=0) as file:
                 file.write(self.identity)
                 context.load_cert_chain(file.name, password=self.identity_password)
         return context

@@ -106,9 +106,9 @@ def list_failures(notes: Sequence[FetchNotes], topics: str | None = None) -> Ite
     denied = {row.cause for row in failures if row.is_denied and row.topic in INTERNAL_TOPICS}
     for (cause, detail), partitions in sorted(by_cause.items()):
         names = [name_partitions(*item) for item in sorted(partitions.items())]
-        message = f"{_join(names)} could not be fetched: {cause}" + (
-            f" ({detail})" if detail else ""
-        )
+        message = f"{_join(names)} could not be fetched: {cause}"
+        if detail:
+            message += f" ({detail})"
         if cause in denied:
             message += f". {USE_TOPIC_SCOPE}"
         yield Doubt(DoubtKind.FETCH_FAILED, message, flatten_partitions(partitions))

@@ -95,15 +95,11 @@ def _find_absent_partitions(plan: Plan) -> Iterator[MissingPiece]:
             end = max(high_watermark, log_dir.recovery_points.get(key, 0))
             if end > 0 or (folder and not log_dir.has_checkpoints):
                 lost = folder.lost_segments if folder else ()
-                what = f"{key[0]}-{key[1]}" + (
-                    _describe_lost(lost) if lost else " is not in the copy"
-                )
-                mark = "high watermark" if high_watermark else "recovery point"
-                what += (
-                    f". The broker's checkpoint gives it the {mark} {high_watermark or end}"
-                    if end
-                    else ""
-                )
+                what = f"{key[0]}-{key[1]}"
+                what += _describe_lost(lost) if lost else " is not in the copy"
+                if end:
+                    mark = "high watermark" if high_watermark else "recovery point"
+                    what += f". The broker's checkpoint gives it the {mark} {high_watermark or end}"
                 yield MissingPiece(log_dir.copy, log_dir.path, *key, ABSENT, True, what)
 
 

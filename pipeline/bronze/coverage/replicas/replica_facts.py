@@ -19,6 +19,7 @@ from pipeline.bronze.coverage.files.clean_stops import (
 from pipeline.bronze.coverage.files.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
 from pipeline.bronze.coverage.files.segments import Segment, Unreadable
 from pipeline.bronze.inputs.inventory import LogDir, Plan, Replica
+from pipeline.model.grouping import group_rows
 from pipeline.model.keys import PartitionKey
 from pipeline.replay.log_coverage import Coverage
 from pipeline.wire.altered import ALTERED
@@ -304,15 +305,13 @@ def _elect(facts: list[ReplicaFacts]) -> list[ReplicaFacts]:
     A broker that was down while a topic was deleted and created again keeps the old directory. The leader epochs of the
     new topic begin at 0 (Kafka: `ReplicationControlManager.createTopic`), so time decides between two topic ids.
     """
-    partitions = defaultdict(list)
     newest_ms: dict[tuple[int, str | None], int] = {}
     for replica in facts:
-        partitions[replica.copy, replica.topic, replica.partition].append(replica)
         if replica.read_until_ms is not None and replica.topic_id is not None:
             topic = (replica.copy, replica.topic_id)
             newest_ms[topic] = max(newest_ms.get(topic, 0), replica.read_until_ms)
     elected = set()
-    for candidates in partitions.values():
+    for candidates in group_rows(facts, lambda replica: replica.key).values():
         if len(candidates) == 1:
             elected.update(candidates)
             continue
@@ -402,9 +401,7 @@ def set_frontiers(facts: list[ReplicaFacts], first_ms: dict[int, int | None]) ->
 def set_current(facts: list[ReplicaFacts], coverage: Coverage) -> list[ReplicaFacts]:
     """Sets `is_current` of the replayed replicas."""
     return [
-        log._replace(is_current=coverage.partitions[log.copy, log.topic, log.partition].is_current)
-        if log.is_replayed
-        else log
+        log._replace(is_current=coverage.partitions[log.key].is_current) if log.is_replayed else log
         for log in facts
     ]
 
