@@ -69,9 +69,8 @@ class KeyMatching(ForwardMatching):
         origins = np.full(len(hashes), ABSENT)
         for view in reversed(self.source.views):
             last_positions = view.hashes.find_last(hashes)
-            origins[last_positions != ABSENT] = view.positions[
-                last_positions[last_positions != ABSENT]
-            ]
+            is_found = last_positions != ABSENT
+            origins[is_found] = view.positions[last_positions[is_found]]
         return origins
 
     def _find_tail(self) -> CopiedStretch:

@@ -182,17 +182,14 @@ def open_sides(config: Config) -> OpenedSides:
     return OpenedSides(source, target, topics, config.selection.since_ms if may_cut else None)
 
 
-def _are_same(*sides: LiveSide | MirrorSide) -> bool:
+def _are_same(source: LiveSide | MirrorSide, target: LiveSide | MirrorSide) -> bool:
     """Copies without a cluster id are the same if they share a file."""
-    source_files, target_files = (
-        {_resolve_links(file.path) for file in side.plan.files}
-        if isinstance(side, MirrorSide)
-        else set()
-        for side in sides
-    )
-    return sides[0].cluster_id == sides[1].cluster_id != UNKNOWN_CLUSTER or bool(
-        source_files & target_files
-    )
+    if source.cluster_id == target.cluster_id != UNKNOWN_CLUSTER:
+        return True
+    if not (isinstance(source, MirrorSide) and isinstance(target, MirrorSide)):
+        return False
+    source_files = {_resolve_links(file.path) for file in source.plan.files}
+    return any(_resolve_links(file.path) in source_files for file in target.plan.files)
 
 
 def _resolve_links(path: str) -> str:

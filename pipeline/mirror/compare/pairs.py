@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import NamedTuple
 
 from pipeline.mirror.align.backwards import BackwardMatching
@@ -84,26 +85,20 @@ def _needs_earlier_records(
 ) -> bool:
     """From the two offsets on, no record may lack its match just because that was not read."""
     matching = matched.matching
-    if not pair.can_read_earlier:
-        return False
-    if matching.source.is_emptied:
+    if not pair.can_read_earlier or matching.source.is_emptied:
         return False
     if not matching.reached or matching.is_guessed or matching.may_match_by_chance:
         return True
     if matched.is_by_key or matching.has_foreign_among_copies:
         return True
+    has_source_older = partial(_has_older, matching.source, matching.source_states)
+    has_target_older = partial(_has_older, matching.target, matching.target_states)
     # A cut leaves older records on only one side. Otherwise they may be lost, or another writer's.
-    if _has_older(matching.source, matching.source_states, 0) and _has_older(
-        matching.target, matching.target_states, 0
-    ):
+    if has_source_older(0) and has_target_older(0):
         return True
-    if pair.target.can_read_earlier and _has_older(
-        matching.source, matching.source_states, source_from
-    ):
+    if pair.target.can_read_earlier and has_source_older(source_from):
         return True
-    return pair.source.can_read_earlier and _has_older(
-        matching.target, matching.target_states, target_from
-    )
+    return pair.source.can_read_earlier and has_target_older(target_from)
 
 
 def _has_older(log: HashedLog, states: Array, offset: int) -> bool:

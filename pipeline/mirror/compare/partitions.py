@@ -63,11 +63,9 @@ class PairResult:
     def unbegun_count(self) -> int:
         """The oldest records of the source, if the target lacks them and its retention does not explain that."""
         has_expired = self.target_offsets.start and self.pair.target.has_retention
-        return (
-            0
-            if has_expired or self.pair.target.has_unread_start
-            else self.source_counts[CopyState.OLDER]
-        )
+        if has_expired or self.pair.target.has_unread_start:
+            return 0
+        return self.source_counts[CopyState.OLDER]
 
 
 def compare_pair(pair: LogPair, options: PairOptions) -> PairResult:
@@ -110,9 +108,8 @@ def compare_pair(pair: LogPair, options: PairOptions) -> PairResult:
             if result.unbegun_count if state is CopyState.OLDER else count:
                 result.ranges[state] = list_faults(matching, state, options.max_ranges)
     else:
-        del result.target_counts[
-            CopyState.UNCOMMITTED
-        ]  # No read_committed consumer gets these originals.
+        # No read_committed consumer gets these originals.
+        del result.target_counts[CopyState.UNCOMMITTED]
     lag = (ranges[0].first_offset for ranges in result.ranges.get(CopyState.LAG, {}).values())
     if (waiting_offset := min(lag, default=source.end_offset)) < source_reader.stable_offset:
         result.waiting_offset = waiting_offset

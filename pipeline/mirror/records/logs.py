@@ -168,11 +168,8 @@ class HashedLog:
         aborted = self.find_last_aborted(0, len(self))
         attempt = self.hashes.values[aborted.start : aborted.stop]
         retry = self.hashes.values[aborted.stop :]
-        return (
-            self._drop(aborted)
-            if count_equal(attempt, retry) == len(retry) < len(attempt)
-            else self
-        )
+        is_retry_cut = count_equal(attempt, retry) == len(retry) < len(attempt)
+        return self._drop(aborted) if is_retry_cut else self
 
     def drop_before(self, offset: int) -> HashedLog:
         remainder = self._drop(range(self.locate(offset)))

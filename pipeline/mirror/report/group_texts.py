@@ -175,12 +175,9 @@ def list_failover_steps(run: StoredMirrorRun) -> list[Step]:
     ]
     if store.is_remote(run.output):
         steps.append(Step(f"Download the group's file from {store.join(run.folder, FOLDER)}."))
-    has_login = any(ADMIN_LOGIN in (group["command"] or "") for group in run.summary["groups"])
-    login = (
-        f" For {ADMIN_LOGIN}, use a login with Read on the group and its topics."
-        if has_login
-        else ""
-    )
+    login = ""
+    if any(ADMIN_LOGIN in (group["command"] or "") for group in run.summary["groups"]):
+        login = f" For {ADMIN_LOGIN}, use a login with Read on the group and its topics."
     steps += [
         Step(f"Run the group's command below, first with --dry-run in place of --execute.{login}"),
         Step(
