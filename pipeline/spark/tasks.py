@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from operator import itemgetter
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
 
 import pyarrow as pa
 from pyspark import cloudpickle
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import SparkSession
 
 from pipeline.bronze.ingest.shares import pack_shares, unpack_shares
 from pipeline.model.attempts import pace_attempts
 from pipeline.model.errors import AuditError, StorageError
 from pipeline.spark_compat import collect_arrow
 from pipeline.storage import nodes
-from pipeline.storage.parquet import Function
 from pipeline.storage.tables.job_names import name_code, name_subject
 from pipeline.storage.workers import Result, Share
 
@@ -55,40 +53,21 @@ class SparkTasks(NamedTuple):
 
         run_watched = nodes.watch_task(run_share)
 
-        def run_task(numbered: tuple[int, Share]) -> Iterator[tuple[int, Result | AuditError]]:
-            number, share = numbered
-            try:
-                (result,) = run_watched(share)
-                yield number, result
-            except AuditError as error:
-                yield number, error  # Spark would make a Java stack trace of it.
+        def run_task(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+            for number, share in unpack_shares(batches):
+                outcome: Result | AuditError
+                try:
+                    (outcome,) = run_watched(share)
+                except AuditError as error:
+                    outcome = error  # Spark would make a Java stack trace of it.
+                numbers = pa.array([number], pa.int32())
+                yield pa.record_batch({"share": numbers, "packed": [cloudpickle.dumps(outcome)]})
 
         work = pack_shares(self.spark, list(enumerate(shares)))
         with name_subject(f"tasks of {name_code(function)}"):
-            return _collect(work.mapInArrow(_apply_to_shares(run_task), _NUMBERED))
+            rows = collect_arrow(work.mapInArrow(run_task, _NUMBERED)).sort_by("share")
+        return (cloudpickle.loads(packed.as_buffer()) for packed in rows["packed"])
 
 
 def _is_transient(error: object) -> bool:
     return isinstance(error, StorageError) and error.is_transient
-
-
-def _apply_to_shares(function: Callable[[Any], Iterable[tuple[int, Any]]]) -> Function:
-    return lambda batches: (
-        _pickle_row(*numbered) for share in unpack_shares(batches) for numbered in function(share)
-    )
-
-
-def _pickle_row(number: int, value: object) -> pa.RecordBatch:
-    packed = cloudpickle.dumps(value)
-    numbers = pa.array([number], pa.int32())
-    return pa.record_batch({"share": numbers, "packed": [packed]})
-
-
-def _unpickle_rows(batches: Iterable[pa.RecordBatch]) -> Iterator[tuple[int, Any]]:
-    for batch in batches:
-        for number, packed in zip(*batch.columns, strict=True):
-            yield number.as_py(), cloudpickle.loads(packed.as_buffer())
-
-
-def _collect(rows: DataFrame) -> Iterator[Any]:
-    return map(itemgetter(1), _unpickle_rows(collect_arrow(rows).sort_by("share").to_batches()))
