@@ -89,4 +89,4 @@ def replay_coordinators(transaction_state: DataFrame, table: Table) -> DataFrame
         return keep_table(run_replay(CoordinatorReplay(log), chain([first], pieces)), table)
 
     key = ["copy", "coordinator_partition"]
-    return replay_groups(records, key, "base_offset", replay, table.ddl())
+    return replay_groups(records, key, replay, table.ddl())

@@ -76,16 +76,10 @@ def map_groups_with_state(
     return _replay_in_place(rows.repartition(place), names, order, replay, schema)
 
 
-def replay_groups(
-    rows: DataFrame,
-    key: Sequence[str],
-    order: str | Column | Sequence[str | Column],
-    replay: Replay,
-    schema: str | StructType,
-) -> DataFrame:
-    """Does what `map_groups_with_state` does, for the result of a window over the key. That needs no shuffle."""
+def replay_groups(rows: DataFrame, key: Sequence[str], replay: Replay, schema: str) -> DataFrame:
+    """Replays each log in the order of its offsets. The rows come from a window over the key, so need no shuffle."""
     # Spark drops this repartition if the window has distributed the rows by the whole key, as it usually has.
-    return _replay_in_place(rows.repartition(*key), key, order, replay, schema)
+    return _replay_in_place(rows.repartition(*key), key, "base_offset", replay, schema)
 
 
 def _replay_in_place(

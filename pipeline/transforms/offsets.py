@@ -165,7 +165,7 @@ def _replay_offsets(
         records = records.unionByName(changes, allowMissingColumns=True)
     records = add_assumed_markers(keep_one_replica(compare_with_batches(records), _RECORDS))
     key = ["copy", "offsets_partition"]
-    return replay_groups(records, key, "base_offset", _replay_log, silver.COMMITTED_OFFSET.ddl())
+    return replay_groups(records, key, _replay_log, silver.COMMITTED_OFFSET.ddl())
 
 
 def _replay_log(key: tuple[Any, ...], pieces: Pieces) -> Pieces:

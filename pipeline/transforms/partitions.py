@@ -248,7 +248,7 @@ def replay_partition_txns(
     coverage = extent.partitions.coverage if extent else None
     running = find_running_copies(extent.facts) if extent else set()
     replay = partial(_replay_partition, coverage, running)
-    return replay_groups(together, LOG, "base_offset", replay, _TXNS)
+    return replay_groups(together, LOG, replay, _TXNS)
 
 
 def _find_unusual_txns(
