@@ -4,20 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from pipeline.bronze.ingest import redaction
-from pipeline.gate.policy import suppress
 from pipeline.model.errors import OutputChanged, UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import BROKEN_TABLES
 from pipeline.report.acceptance import list_whole_problems
-from pipeline.report.causes import find_consequences
 from pipeline.report.problems import Problem, find_problems
 from pipeline.report.urgency import is_still_harmful
 from pipeline.run.verdict import rejudge
+from pipeline.run.verdict.conclusion import suppress_unseen
 from pipeline.run.verdict.main_judgement import select_judged
 from pipeline.run.verdict.rejudge import CompletedRun
 from pipeline.settings.config import Config
@@ -82,8 +80,7 @@ def choose_findings(config: Config, run: CompletedRun, ids: Sequence[str]) -> Ch
 def _apply_suppressions(config: Config, run: CompletedRun) -> list[Finding]:
     """Here, a finding that the run could not check again also shows by its status that an entry accepts it."""
     findings, _ = rejudge.suppress_again(config, run)
-    unseen = [replace(row, status="open") for row in findings if row.status == "not_seen"]
-    unseen, _ = suppress(unseen, config.suppressions, config.now_ms, find_consequences(unseen))
+    unseen = suppress_unseen(findings, config)
     accepted = {row.finding_id: row for row in unseen if row.status == "suppressed"}
     return [accepted.get(row.finding_id, row) for row in findings]
 

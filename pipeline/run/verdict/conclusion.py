@@ -99,17 +99,20 @@ class AuditResult:
         return [finding.to_row(self.run_id) for finding in self.findings]
 
 
+def suppress_unseen(findings: Iterable[Finding], config: Config) -> list[Finding]:
+    """Returns the findings that the run could not check again, each as either open or suppressed."""
+    unseen = [replace(row, status="open") for row in findings if row.status == "not_seen"]
+    judged, _ = suppress(unseen, config.suppressions, config.now_ms, find_consequences(unseen))
+    return judged
+
+
 def explain_unproved(
     findings: list[Finding], lost: Mapping[str, str], config: Config
 ) -> list[Doubt]:
     """Returns the `lost_proofs` of those earlier findings that would prevent a pass and are not suppressed."""
-    unseen = [
-        replace(finding, status="open") for finding in findings if finding.status == "not_seen"
-    ]
-    judged, _ = suppress(unseen, config.suppressions, config.now_ms, find_consequences(unseen))
     return [
         make_lost_proof_doubt(finding, lost[finding.finding_id])
-        for finding in judged
+        for finding in suppress_unseen(findings, config)
         if finding.finding_id in lost
         and (is_failing(finding, config.gate) or list_unproven_doubts([finding], config.gate))
     ]
