@@ -175,19 +175,18 @@ def to_numbers(column: pa.ChunkedArray) -> NDArray[Any]:
 
 def _count_share(table: Table, files: list[DataFile]) -> TableCounts:
     totals = TableCounts()
+    required, restricted = _find_columns_to_check(table, files)
+    if table.why_key_unchecked and not required and not restricted:
+        # The footers have answered, and no expectation counts the rows of such a table.
+        return totals
     first_key = (
         "segment_id"
         if table in ENTRIES
         else next(name for name in table.key if name != parquet.RUN)
     )
-    required, restricted = _find_columns_to_check(table, files)
     accepted = _list_accepted(table)
     summed = _SUMMED.get(table, [])
     columns = {first_key, *required, *restricted, *summed}
-    if table.why_key_unchecked and not required and not restricted:
-        return (
-            totals  # The footers have answered, and no expectation counts the rows of such a table.
-        )
     if table == bronze.BATCH:
         columns |= {*_BATCH_NUMBERS, "is_control"}
     for piece in Search(table, sorted(columns)).read(files):

@@ -62,13 +62,10 @@ class Checked(NamedTuple):
 
 def combine_outcomes(outcomes: Iterable[str]) -> Verdict:
     """Returns the verdict. It is unknown if nothing failed, but something did not pass or nothing was judged."""
-    all_outcomes = list(outcomes)
-    if "failed" in all_outcomes:
+    judged = set(outcomes) - {"not_asked"}
+    if "failed" in judged:
         return Verdict.FAILED
-    judged = [outcome for outcome in all_outcomes if outcome != "not_asked"]
-    if judged and all(outcome == "passed" for outcome in judged):
-        return Verdict.PASSED
-    return Verdict.UNKNOWN
+    return Verdict.PASSED if judged == {"passed"} else Verdict.UNKNOWN
 
 
 def decide(checks: Sequence[Checked]) -> tuple[Verdict, int]:

@@ -131,12 +131,10 @@ class StoredProofs:
     def _doubt_key(self) -> Iterator[Doubt]:
         """A key that was changed on purpose prevents a pass only until the runs of the old key have expired."""
         summaries = (parse_summary(row["summary"]) for row in self._runs if self._other_keys)
-        key_names = {get_key_name(summary.get("redaction")) for summary in summaries} - {
-            ONE_RUN_KEY
-        }
-        if count := _count_serious(
-            [proof for proof in self._other_keys if proof.key_name in key_names]
-        ):
+        key_names = {get_key_name(summary.get("redaction")) for summary in summaries}
+        key_names.discard(ONE_RUN_KEY)
+        of_kept_runs = [proof for proof in self._other_keys if proof.key_name in key_names]
+        if count := _count_serious(of_kept_runs):
             yield Doubt(
                 DoubtKind.UNUSABLE_PROOFS,
                 f"this run cannot use the proofs of {format_count(count, 'earlier finding')}, because they were made "

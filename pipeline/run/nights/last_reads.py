@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
-from pipeline.model.summary import UnreadTopic, parse_summary
+from pipeline.model.summary import UnreadTopic, get_audit_time_ms, parse_summary
 from pipeline.silver.facts import EarlierEnd, EarlierEnds
 from pipeline.storage import data_files
 from pipeline.storage.tables import stored
@@ -71,7 +71,7 @@ def read_earlier_ends(output: str, earlier_runs: Runs) -> EarlierEnds:
         return {}
     run = earlier_runs[-1]
     summary = parse_summary(run["summary"])
-    started_ms = summary["timing"].get("now_ms") if "timing" in summary else None
+    started_ms = get_audit_time_ms(summary)
     if started_ms is None or not (rows := read_replayed_rows(output, run["run_id"])):
         return {}
     elapsed_ms = round(summary["timing"]["elapsed_s"] * 1000)

@@ -167,8 +167,7 @@ class _Stage:
             opened = list(filter(None, pool.map(self._open, entries)))
             is_large = any(own.is_large for own in opened)
             with self._tune(is_large=is_large):
-                pipelines = list(filter(None, pool.map(self._read, opened)))
-        return pipelines
+                return list(filter(None, pool.map(self._read, opened)))
 
     def _open(self, entry: DeclaredApplication) -> PipelineWindows | None:
         with self._note_obstacle(entry):
