@@ -221,7 +221,7 @@ def find(facts: Facts) -> Iterator[Finding]:
         replayed = facts.replica_by_id[difference.replayed_id]
         other = facts.replica_by_id[difference.replica_id]
         epochs = range((other.max_leader_epoch or 0) + 1, (replayed.max_leader_epoch or 0) + 1)
-        of_partition = elections.get((replayed.copy, replayed.topic, replayed.partition), [])
+        of_partition = elections.get(replayed.key, [])
         cause = next(
             (election for election in of_partition if election.state.leader_epoch in epochs), None
         )
@@ -379,9 +379,8 @@ def _describe_difference(
             Step(Assumption.TAIL_WAS_NOT_REPLICATED.value.how_to_settle),
         )
     if cause and label == UNCOMMITTED_TAIL.name:
-        advice = _advise_after_election(
-            name
-        )  # The checkpoint of the high watermark may be some seconds old.
+        # The checkpoint of the high watermark may be some seconds old.
+        advice = _advise_after_election(name)
     high_watermark = "not known" if other.high_watermark is None else other.high_watermark
     title = f"The replicas of {name} on brokers {broker} and {other_broker} differ from offset {offset} on"
     explanation = (
@@ -516,16 +515,12 @@ def _has_pair(facts: Facts) -> bool:
 
 
 def _explain_skip(facts: Facts) -> str | None:
-    if list_losses(facts):
+    if list_losses(facts) or _has_pair(facts):
         return None
-    if is_fetched(facts.plan) and not _has_pair(facts):
+    if is_fetched(facts.plan):
         return f"{_NEEDS_PAIR}: --all-replicas"
     states = (state for history in facts.plan.histories.values() for state in history.partitions)
-    return (
-        None
-        if _has_pair(facts) or any(state.election == UNCLEAN for state in states)
-        else _NEEDS_PAIR
-    )
+    return None if any(state.election == UNCLEAN for state in states) else _NEEDS_PAIR
 
 
 DETECTOR = Detector(

@@ -203,11 +203,9 @@ def _choose_cause(event: SequenceEvent, has_expired: bool) -> GapCause:
         return GapCause.EPOCH_BUMP
     if has_expired:
         return GapCause.PRODUCER_EXPIRY
-    return (
-        GapCause.LEADER_CHANGE
-        if event.leader_epoch != event.previous_leader_epoch
-        else GapCause.UNEXPLAINED
-    )
+    if event.leader_epoch != event.previous_leader_epoch:
+        return GapCause.LEADER_CHANGE
+    return GapCause.UNEXPLAINED
 
 
 def _explain_cause(cause: GapCause, version: Version | None) -> str:

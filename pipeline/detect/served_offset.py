@@ -45,6 +45,7 @@ from pipeline.detect.common.detector import (
     Need,
     Repair,
 )
+from pipeline.detect.offsets.race_signs import RACE
 from pipeline.detect.served_offsets.advice import CHECK_RECORDS, advise_reload
 from pipeline.detect.served_offsets.comparison import ComparedOffset, find_differences, select_races
 from pipeline.detect.served_offsets.coordinators import (
@@ -109,7 +110,6 @@ CLASSES = (*STILL_SERVED, POSSIBLY_USED)
 VERBS = {AHEAD.name: "skip", BEHIND.name: "repeat"}
 """What the next member does with the records between the two offsets."""
 
-_RACE = 17507
 _ONLY_NEW_COORDINATOR_SINCE = (4, 0)
 _USES = {
     Use.POSSIBLE: "The log does not rule out that a member was given it first.",
@@ -134,7 +134,7 @@ def _describe_differences(facts: Facts, differences: Sequence[ComparedOffset]) -
     coordinators = find_coordinators(facts)
     get_version = broker_versions.find_proven(facts)
     races = select_races(facts, differences)
-    race = get_defect(_RACE)
+    race = get_defect(RACE)
     countable = {row: _locate_countable(facts, row) for row in differences}
     readable = count_readable(facts, countable.values())
     for row in differences:

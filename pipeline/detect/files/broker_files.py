@@ -101,7 +101,6 @@ def find_log_places(facts: Facts) -> dict[int, LogPlace]:
     plan = facts.plan
     segments = facts.segments
     altered = find_altered_dirs(plan, facts.unreadable)
-    log_dirs = {log_dir.path: log_dir for log_dir in plan.log_dirs}
     topic_of = {replica.replica_id: (replica.copy, replica.topic) for replica in plan.replicas}
     cleaned = find_cleaned_topics(plan, topic_of, segments)
     brokers = {log_dir.path: identify_broker(log_dir) for log_dir in plan.log_dirs}
@@ -122,7 +121,7 @@ def find_log_places(facts: Facts) -> dict[int, LogPlace]:
     for replica in facts.replicas:
         if replica.log_dir in altered:
             continue
-        log_dir = log_dirs[replica.log_dir]
+        log_dir = plan.log_dir_by_path[replica.log_dir]
         is_reliable = brokers[replica.log_dir] not in badly_copied
         recovery_point = log_dir.recovery_points.get((replica.topic, replica.partition))
         places[replica.replica_id] = LogPlace(

@@ -278,12 +278,8 @@ class Hang:
 
     def _resolve_committed(self, basis: Basis) -> Iterator[Step]:
         """Yields the steps for committed records: a commit if one is still possible, and otherwise an abort."""
-        yield Step(
-            self._fill(texts.PROBABLY_COMMITTED)
-            if basis.is_assumed
-            else self._fill(texts.COMMITTED),
-            stage=Stage.FACT,
-        )
+        fact = texts.PROBABLY_COMMITTED if basis.is_assumed else texts.COMMITTED
+        yield Step(self._fill(fact), stage=Stage.FACT)
         yield WHY_MARKERS_GET_LOST._replace(stage=Stage.PREVENTION)
         yield from self._save()
         if self._txn.can_commit:  # Row 4

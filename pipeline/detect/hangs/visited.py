@@ -96,9 +96,8 @@ def list_unreplayed(facts: Facts) -> Iterator[Outlook]:
     get_key = attrgetter("copy", "topic", "partition", "producer_id", "first_offset")
     for copy, visit in find_visits(facts.plan).items():
         replayed = set(map(get_key, facts.select(UNUSUAL_TXNS)))
-        if (
-            visit.is_redpanda
-        ):  # It names an offset of its own as the first, which comes before the first batch.
+        if visit.is_redpanda:
+            # It names an offset of its own as the first, which comes before the first batch.
             replayed.update(
                 (*get_key(txn)[:-1], seen.first_offset)
                 for txn in facts.select(UNUSUAL_TXNS)

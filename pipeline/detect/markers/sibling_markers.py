@@ -255,9 +255,8 @@ def is_in_history(facts: Facts, txn: PartitionTxnRow) -> bool:
 def _pair_by_epoch(facts: Facts) -> Iterator[Siblings]:
     """The epoch of a producer's first commit under version 2 is left out, because older transactions may share it."""
     totals = list(facts.select(PARTITION_TOTALS))
-    has_suspect = any(row.may_lack_own_marker for row in totals) or _has_hang_without_decision(
-        facts
-    )
+    may_lack_marker = any(row.may_lack_own_marker for row in totals)
+    has_suspect = may_lack_marker or _has_hang_without_decision(facts)
     if not (has_suspect and any(row.has_version_2_commit for row in totals)):
         return
     rows = sorted(facts.select(_OF_SUSPECT_EPOCHS), key=attrgetter("name", "first_offset"))

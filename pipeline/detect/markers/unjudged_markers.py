@@ -131,19 +131,19 @@ def _describe_unjudged(markers: _UnjudgedMarkers, difference: ClockDifference | 
     )
 
 
+def _select_untimed(facts: Facts) -> Iterator[_UnjudgedMarkers]:
+    return (row for row in select_unjudged(facts) if row.alignment == MarkerAlignment.OTHER_CLOCK)
+
+
 def find_wrong_clocks(facts: Facts) -> dict[int, ClockDifference | None]:
     """Returns the copies whose markers show a wrong clock, each with the difference if they show that too."""
-    untimed = (
-        row for row in select_unjudged(facts) if row.alignment == MarkerAlignment.OTHER_CLOCK
-    )
+    untimed = _select_untimed(facts)
     return {**dict.fromkeys(row.copy for row in untimed), **find_clock_differences(facts)}
 
 
 def list_untimed(facts: Facts) -> Iterator[Doubt]:
     """Names the topics whose markers could not be compared with the coordinator because clocks differ."""
-    untimed = (
-        row for row in select_unjudged(facts) if row.alignment == MarkerAlignment.OTHER_CLOCK
-    )
+    untimed = _select_untimed(facts)
     differences = find_clock_differences(facts).values()
     largest = max(differences, key=attrgetter("sufficient_skew_ms"), default=None)
     ending = f": {largest.describe()}. {largest.advise()}" if largest else f". {_MEASURE}"

@@ -230,9 +230,8 @@ def are_cleaners_known(facts: Facts, replica: ReplicaFacts) -> bool:
 def _have_all_files(pair: LogPair) -> bool:
     """A running cleaner can replace files during a copy. On a stopped broker, a checkpoint has to explain each gap."""
     other_cleaned = pair.other.replica.cleaner_offset or 0
-    own_cleaned = max(
-        pair.own.replica.cleaner_offset or 0, other_cleaned
-    )  # It may have fetched the other's gaps.
+    # This replica may have fetched the other's gaps.
+    own_cleaned = max(pair.own.replica.cleaner_offset or 0, other_cleaned)
     return not any(
         log.may_lack_file(cleaned if log.is_stopped else 0, log.replica.log_end_offset)
         for log, cleaned in ((pair.own, own_cleaned), (pair.other, other_cleaned))
