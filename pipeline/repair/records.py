@@ -15,6 +15,7 @@ import numpy as np
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
+from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.bronze.ingest.shares import pack_shares, unpack_shares
 from pipeline.model.affected_range import AffectedRange
@@ -22,14 +23,10 @@ from pipeline.model.errors import AuditError
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import PartitionKey
-from pipeline.repair.sources import AuditedLog, ReadLog, open_cluster, open_copy
+from pipeline.repair.sources import AuditedLog, ReadLog, open_readers
 from pipeline.replay.columns import Mask
 from pipeline.replay.leader_epochs import EpochSpan, find_divergence
-from pipeline.replay.next_marker import (
-    UNKNOWN,
-    BatchHeaders,
-    OutcomeTracker,
-)
+from pipeline.replay.next_marker import UNKNOWN, BatchHeaders, OutcomeTracker
 from pipeline.report.range_text import format_place
 from pipeline.run.nights.earlier_logs import read_stored_logs
 from pipeline.settings.config import Config
@@ -41,10 +38,6 @@ from schemas import silver
 
 _LATEST_MS = 253_370_764_800_000
 """The year 9999. A later timestamp has another unit, and Python could not hold it."""
-_COLUMNS = (
-    "topic string, partition int, offset bigint, timestamp bigint, key binary, value binary, "
-    "headers array<struct<key:string,value:binary>>, effect string, is_exact boolean"
-)
 _SCHEMA = pa.schema(
     {
         "topic": pa.string(),
@@ -82,10 +75,7 @@ def plan_shares(
     newest = {(log.topic, log.partition): log for log in replayed}
     ranges = group_rows(finding.ranges, attrgetter("topic", "partition"))
     logs = [newest.get(key) or AuditedLog(*key) for key in ranges]
-    if source.cluster.bootstrap_server:
-        readers = open_cluster(source, cluster_id, logs)
-    else:
-        readers = open_copy(source.inputs, cluster_id, logs)
+    readers = open_readers(source, cluster_id, logs)
     epochs = {
         log.replica.key: log.outline.epochs
         for peers in read_stored_logs(tables.output, tables.run_id).values()
@@ -104,7 +94,7 @@ def plan_shares(
 
 def to_record_frame(spark: SparkSession, shares: Sequence[LogShare]) -> DataFrame:
     """Each action on the result reads the logs again."""
-    records = pack_shares(spark, shares).mapInArrow(_read_shares, _COLUMNS)
+    records = pack_shares(spark, shares).mapInArrow(_read_shares, from_arrow_schema(_SCHEMA))
     timestamp = F.when(F.col("timestamp").between(0, _LATEST_MS), F.timestamp_millis("timestamp"))
     return records.withColumn("timestamp", timestamp)
 

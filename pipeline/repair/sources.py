@@ -47,6 +47,13 @@ class AuditedLog(NamedTuple):
         return is_same_topic and self.partition == partition
 
 
+def open_readers(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[ReadLog]:
+    """Opens the logs in the cluster of the settings, or else in their inputs."""
+    if config.cluster.bootstrap_server:
+        return _open_cluster(config, cluster_id, logs)
+    return open_copy(config.inputs, cluster_id, logs)
+
+
 def open_copy(inputs: Sequence[str], cluster_id: str, logs: Sequence[AuditedLog]) -> list[ReadLog]:
     """Takes the replica that the run has replayed, or else the one with the newest leader epoch."""
     plan = build_plan(inputs)
@@ -80,7 +87,7 @@ def open_copy(inputs: Sequence[str], cluster_id: str, logs: Sequence[AuditedLog]
     return list(map(open_log, logs))
 
 
-def open_cluster(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[ReadLog]:
+def _open_cluster(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[ReadLog]:
     """The rate limit of the settings applies to all logs together."""
     with connect(config) as client:
         metadata = client.read_metadata()

@@ -10,7 +10,7 @@ from pipeline.applications.detectors.delivery import LOST
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
 from pipeline.repair.trace.pipelines import judge_pipeline
-from pipeline.repair.trace.places import describe_topic, list_gaps
+from pipeline.repair.trace.places import describe_topic, has_gaps
 from pipeline.repair.trace.producers import describe_sends, judge_producer
 from pipeline.repair.trace.search import Sightings, Sources
 from pipeline.report.words import join_some
@@ -32,35 +32,36 @@ _ORDER = (
 
 
 def answer_id(
-    sources: Sources, found: Sightings, findings: Sequence[Finding]
+    sources: Sources, sightings: Sightings, findings: Sequence[Finding]
 ) -> list[SubjectAnswer]:
     """`findings` are the current ones of `delivery`, with their ranges."""
     entries = _sort_by_flow(sources)
-    by_entry = {entry.key: _judge(sources, found, entry, findings) for entry in entries}
+    by_entry = {entry.key: _judge(sources, sightings, entry, findings) for entry in entries}
     results = [fact for facts in by_entry.values() for fact in facts]
     involved = [entry for entry in entries if by_entry[entry.key]]
-    places = list(_describe_places(sources, found, involved or entries))
+    places = list(_describe_places(sources, sightings, involved or entries))
     cited_ids = {fact.finding_id for fact in results}
     places = [fact for fact in places if not fact.finding_id or fact.finding_id not in cited_ids]
     results += _warn_of_other_findings(places)
     results.sort(key=lambda fact: _ORDER.index(fact.label))
     lead = SubjectAnswer(
-        list(dict.fromkeys(results)) or [_describe_absence(sources, found, findings)]
+        list(dict.fromkeys(results)) or [_describe_absence(sources, sightings, findings)]
     )
     lead.add(advise_on_finding(fact.finding_id) for fact in results if fact.finding_id)
     return list(filter(None, [lead, SubjectAnswer(places)]))
 
 
 def _judge(
-    sources: Sources, found: Sightings, entry: DeclaredApplication, findings: Sequence[Finding]
+    sources: Sources, sightings: Sightings, entry: DeclaredApplication, findings: Sequence[Finding]
 ) -> list[Fact]:
     """Returns nothing for an application that has no sign of the id."""
     judge = judge_producer if entry.producer else judge_pipeline
-    return list(judge(sources, found, entry, findings))
+    own_findings = [finding for finding in findings if finding.group_id == sanitise(entry.name)]
+    return list(judge(sources, sightings, entry, own_findings))
 
 
 def _describe_places(
-    sources: Sources, found: Sightings, entries: Sequence[DeclaredApplication]
+    sources: Sources, sightings: Sightings, entries: Sequence[DeclaredApplication]
 ) -> Iterator[Fact]:
     """Describes the sources and topics of these applications. All other places that lack the id share one line."""
     own_topics = (
@@ -68,17 +69,19 @@ def _describe_places(
         for entry in entries
         for topic in (*sources.list_inputs(entry), *entry.output_topics, *entry.dead_letters)
     )
-    topics = dict.fromkeys([*own_topics, *(log.topic for log in found.logs if log.records)])
+    topics = dict.fromkeys([*own_topics, *(log.topic for log in sightings.logs if log.records)])
     for entry in entries:
-        yield from describe_sends(found, entry)
+        yield from describe_sends(sightings, entry)
     for topic in topics:
-        yield from describe_topic(sources, found, topic)
+        yield from describe_topic(sources, sightings, topic)
     keys = {entry.key for entry in entries}
     others = [topic for topic in sources.identities if topic not in topics]
-    others += [key[1] for key, rows in found.tables.items() if key not in keys and not rows.problem]
+    others += [
+        key[1] for key, rows in sightings.tables.items() if key not in keys and not rows.problem
+    ]
     others += [
         f"the sends of {key[0]}"
-        for key, source in found.sent.items()
+        for key, source in sightings.sent.items()
         if key not in keys and not source.sends
     ]
     if others:
@@ -104,12 +107,12 @@ def _warn_of_other_findings(places: Sequence[Fact]) -> list[Fact]:
     return [fact._replace(label=Word.WARNING) for fact in by_id.values()]
 
 
-def _describe_absence(sources: Sources, found: Sightings, findings: Sequence[Finding]) -> Fact:
+def _describe_absence(sources: Sources, sightings: Sightings, findings: Sequence[Finding]) -> Fact:
     text = "No declared topic, table or file has this id."
-    if any(log.records for log in found.logs):
+    if any(log.records for log in sightings.logs):
         text = "No declared application has a committed record with this id."
     doubts = []
-    if any(list_gaps(sources, found, topic) for topic in sources.identities):
+    if has_gaps(sources, sightings, sources.identities):
         doubts.append("Not all records could be searched.")
     producers = {sanitise(entry.name) for entry in sources.declarations if entry.producer}
     with_losses = producers.intersection(row.group_id for row in findings if row.is_of(LOST))

@@ -11,9 +11,9 @@ from pipeline.applications.detectors import delivery
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.delivery import Delivery
 from pipeline.model.finding import PROVEN, Finding
-from pipeline.model.text import format_count, sanitise
+from pipeline.model.text import format_count
 from pipeline.repair.trace.logs import FoundRecord, format_id, select_committed
-from pipeline.repair.trace.places import describe_uncommitted, list_gaps
+from pipeline.repair.trace.places import describe_uncommitted, has_gaps
 from pipeline.repair.trace.search import Sightings, Sources
 from pipeline.report.words import join_some
 from pipeline.settings.applications import DeclaredApplication
@@ -74,33 +74,33 @@ class _Passage(NamedTuple):
 
 
 def judge_pipeline(
-    sources: Sources, found: Sightings, entry: DeclaredApplication, findings: Sequence[Finding]
+    sources: Sources, sightings: Sightings, entry: DeclaredApplication, findings: Sequence[Finding]
 ) -> Iterator[Fact]:
+    """`findings` are those that name this pipeline."""
     topics = sources.list_inputs(entry)
-    inputs = found.list_records(topics, entry.by and entry.by.input)
-    outputs = found.list_records(entry.output_topics, entry.by and entry.by.output)
-    rows = found.tables.get(entry.key)
+    inputs = sightings.list_records(topics, entry.by and entry.by.input)
+    outputs = sightings.list_records(entry.output_topics, entry.by and entry.by.output)
+    rows = sightings.tables.get(entry.key)
     count = (rows and rows.row_count) if entry.tables else len(select_committed(outputs))
     passage = _Passage(entry, inputs, outputs, count)
-    others = [record for record in found.list_records(topics) if record not in inputs]
-    if others and not inputs:
-        passage = passage._replace(inputs=others, output_count=None)
+    inputs_by_other_id = [] if inputs else sightings.list_records(topics)
+    if inputs_by_other_id:
+        passage = passage._replace(inputs=inputs_by_other_id, output_count=None)
 
     if faults := list(_cite_faults(sources, passage, findings)):
         yield from faults
     elif rows and rows.problem:
         text = f"It is not known whether it reached the output of {entry.name}: {rows.problem}."
         yield Fact(Word.UNKNOWN, text, "no_table")
-    elif others and not inputs:
+    elif inputs_by_other_id:
         yield _refer_to_other_id(passage)
     elif passage.committed_inputs:
-        yield _judge_without_finding(sources, found, passage, findings)
+        yield _judge_without_finding(sources, sightings, passage, findings)
     elif count:
         text = (
             f"{passage.describe_output()} No committed record of {join_some(topics)} has this id."
         )
-        is_explained = not inputs and any(list_gaps(sources, found, topic) for topic in topics)
-        is_fine = is_explained and not passage.has_surplus
+        is_fine = not inputs and has_gaps(sources, sightings, topics) and not passage.has_surplus
         yield Fact(Word.ARRIVED if is_fine else Word.WARNING, text, "without_input")
     elif inputs:
         yield describe_uncommitted(inputs)
@@ -110,8 +110,6 @@ def _cite_faults(
     sources: Sources, passage: _Passage, findings: Sequence[Finding]
 ) -> Iterator[Fact]:
     for finding in findings:
-        if finding.group_id != sanitise(passage.entry.name):
-            continue
         covered = [
             (span, record)
             for span in finding.ranges
@@ -180,7 +178,7 @@ def _refer_to_other_id(passage: _Passage) -> Fact:
 
 
 def _judge_without_finding(
-    sources: Sources, found: Sightings, passage: _Passage, findings: Sequence[Finding]
+    sources: Sources, sightings: Sightings, passage: _Passage, findings: Sequence[Finding]
 ) -> Fact:
     entry = passage.entry
     state = passage.describe_output()
@@ -203,7 +201,7 @@ def _judge_without_finding(
     # The row of an upserted key may be that of an older record.
     if passage.has_enough and not (entry.upserts and (pending or not entry.compares_updates)):
         return Fact(Word.ARRIVED, f"{passage.entry.name} has delivered it. {state}")
-    if letters := select_committed(found.list_records(entry.dead_letters)):
+    if letters := select_committed(sightings.list_records(entry.dead_letters)):
         return Fact(
             Word.WARNING,
             f"It is a dead letter of {entry.name}, at {letters[0]}. {state}",
@@ -226,7 +224,7 @@ def _is_pending(record: FoundRecord, row: Delivery | None) -> bool:
 def _describe_pending(passage: _Passage, record: FoundRecord, findings: Sequence[Finding]) -> Fact:
     text = f"{passage.describe_output()} When the audit ran, {record} was not yet due for {passage.entry.name}."
     for finding in findings:
-        if finding.is_of(delivery.STALLED) and finding.group_id == sanitise(passage.entry.name):
+        if finding.is_of(delivery.STALLED):
             stall = cite_finding(Word.WARNING, finding)
             return stall._replace(text=f"{text} {stall.text}")
     return Fact(Word.PENDING, text)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from pipeline.answers.answer import Fact, Word
 from pipeline.answers.copy_tables import CopyTables
@@ -24,22 +24,22 @@ _MAX_RECORDS = 10
 """How many records of a topic get their own lines."""
 
 
-def describe_topic(sources: Sources, found: Sightings, topic: str) -> Iterator[Fact]:
-    records = found.list_records([topic])
+def describe_topic(sources: Sources, sightings: Sightings, topic: str) -> Iterator[Fact]:
+    records = sightings.list_records([topic])
     for record in records[:_MAX_RECORDS]:
         yield from _describe_record(sources.copy, record)
     if rest := records[_MAX_RECORDS:]:
         yield Fact("Topic", f"{topic} has {format_count(len(rest), 'more record')} with this id.")
-    gaps = list_gaps(sources, found, topic)
+    gaps = list_gaps(sources, sightings, topic)
     if not records:
         identities = " or ".join(sources.identities[topic])
         text = f"No record of {topic} that was read has this id as its {identities}."
         yield Fact("Topic", " ".join([text, *gaps]), "not_in_topic")
 
 
-def list_gaps(sources: Sources, found: Sightings, topic: str) -> list[str]:
+def list_gaps(sources: Sources, sightings: Sightings, topic: str) -> list[str]:
     """Returns a sentence for each reason why a topic may have had a record that the search did not find."""
-    logs = [log for log in found.logs if log.topic == topic]
+    logs = [log for log in sightings.logs if log.topic == topic]
     if not logs:
         return [f"The audit has not read {topic}."]
     gaps = []
@@ -57,6 +57,10 @@ def list_gaps(sources: Sources, found: Sightings, topic: str) -> list[str]:
             f"The id of {count} of {topic} cannot be read, for example because {unreadable[0].unreadable_reason}."
         )
     return gaps
+
+
+def has_gaps(sources: Sources, sightings: Sightings, topics: Iterable[str]) -> bool:
+    return any(list_gaps(sources, sightings, topic) for topic in topics)
 
 
 def _count_gone(copy: CopyTables, log: SearchedLog) -> int:

@@ -10,10 +10,10 @@ from pipeline.applications.detectors.delivery import LOST, STALLED
 from pipeline.applications.sends.sources import SendOutcome
 from pipeline.model.delivery import Delivery
 from pipeline.model.finding import PROVEN, Finding
-from pipeline.model.text import format_count, format_utc, sanitise
+from pipeline.model.text import format_count, format_utc
 from pipeline.repair.sends import read_instance
 from pipeline.repair.trace.logs import FoundRecord, select_committed
-from pipeline.repair.trace.places import describe_uncommitted, list_gaps
+from pipeline.repair.trace.places import describe_uncommitted, has_gaps
 from pipeline.repair.trace.search import Send, Sightings, SourceRows, Sources
 from pipeline.replay.next_marker import OPEN
 from pipeline.report.words import MAX_NAMED, Row, join_some
@@ -28,11 +28,11 @@ _ANSWERS = {
 }
 
 
-def describe_sends(found: Sightings, entry: DeclaredApplication) -> Iterator[Fact]:
+def describe_sends(sightings: Sightings, entry: DeclaredApplication) -> Iterator[Fact]:
     """Yields a line for each row of a producer's source."""
-    if entry.sent is None or found.sent[entry.key].problem:
+    if entry.sent is None or sightings.sent[entry.key].problem:
         return
-    source = found.sent[entry.key]
+    source = sightings.sent[entry.key]
     name = entry.sent.location.name
     if not source.sends:
         yield Fact("Sent", f"Producer {entry.name} has no send with this id in {name}.", "not_sent")
@@ -53,35 +53,35 @@ def describe_sends(found: Sightings, entry: DeclaredApplication) -> Iterator[Fac
 
 
 def judge_producer(
-    sources: Sources, found: Sightings, entry: DeclaredApplication, findings: Sequence[Finding]
+    sources: Sources, sightings: Sightings, entry: DeclaredApplication, findings: Sequence[Finding]
 ) -> Iterator[Fact]:
+    """`findings` are those that name this producer."""
     assert entry.by
-    source = found.sent[entry.key]
-    own = [finding for finding in findings if finding.group_id == sanitise(entry.name)]
-    records = found.list_records(entry.output_topics, entry.by.output)
+    source = sightings.sent[entry.key]
+    records = sightings.list_records(entry.output_topics, entry.by.output)
     outcomes = {send.outcome for send in source.sends}
     if source.problem:
         text = f"It is not known whether {entry.name} has sent it: {source.problem}."
         yield Fact(Word.UNKNOWN, text, "no_source")
     if committed := select_committed(records):
-        if faults := list(_cite_surplus(entry, committed, own)):
+        if faults := list(_cite_surplus(entry, committed, findings)):
             yield from faults
-        elif outcomes or not _has_other_sender(sources, found, entry):
+        elif outcomes or not _has_other_sender(sources, sightings, entry):
             yield _judge_present(entry, source, committed)
     elif any(record.outcome == OPEN for record in records):
         yield describe_uncommitted(records)
     elif SendOutcome.ACKNOWLEDGED in outcomes:
-        yield _judge_missing(sources, found, entry, own)
+        yield _judge_missing(sources, sightings, entry, findings)
     elif outcomes:
-        yield _judge_unacknowledged(sources, found, entry)
+        yield _judge_unacknowledged(sources, sightings, entry)
     elif records:
-        yield from list(_cite_aborted(entry, records, own)) or [describe_uncommitted(records)]
+        yield from list(_cite_aborted(entry, records, findings)) or [describe_uncommitted(records)]
 
 
-def _has_other_sender(sources: Sources, found: Sightings, entry: DeclaredApplication) -> bool:
+def _has_other_sender(sources: Sources, sightings: Sightings, entry: DeclaredApplication) -> bool:
     """Whether another producer of the same topic has a send with this id."""
     return any(
-        found.sent[other.key].sends
+        sightings.sent[other.key].sends
         for other in sources.declarations
         if other.producer and set(other.output_topics) & set(entry.output_topics)
     )
@@ -151,17 +151,19 @@ def _judge_present(
     return Fact(Word.ARRIVED, text)
 
 
-def _judge_unacknowledged(sources: Sources, found: Sightings, entry: DeclaredApplication) -> Fact:
+def _judge_unacknowledged(
+    sources: Sources, sightings: Sightings, entry: DeclaredApplication
+) -> Fact:
     text = (
         f"Producer {entry.name} got no acknowledgement for it, and {entry.output_name} has no committed record of "
         "it."
     )
-    source = found.sent[entry.key]
+    source = sightings.sent[entry.key]
     if any(send.outcome not in _ANSWERS for send in source.sends):
         text = f"The outcome of its row is none of {', '.join(_ANSWERS)}, and {entry.output_name} does not have it."
         return Fact(Word.UNKNOWN, text, "no_outcome")
     unanswered = [send for send in source.sends if send.outcome == SendOutcome.UNKNOWN]
-    if unanswered and _has_gaps(sources, found, entry):
+    if unanswered and has_gaps(sources, sightings, entry.output_topics):
         return Fact(Word.UNKNOWN, f"{text} But not all records could be searched.", "gaps")
     delivery = _find_delivery(sources, entry)
     is_settled = (
@@ -184,14 +186,10 @@ def _find_delivery(sources: Sources, entry: DeclaredApplication) -> Delivery | N
     return next(rows, None)
 
 
-def _has_gaps(sources: Sources, found: Sightings, entry: DeclaredApplication) -> bool:
-    return any(list_gaps(sources, found, topic) for topic in entry.output_topics)
-
-
 def _judge_missing(
-    sources: Sources, found: Sightings, entry: DeclaredApplication, findings: Sequence[Finding]
+    sources: Sources, sightings: Sightings, entry: DeclaredApplication, findings: Sequence[Finding]
 ) -> Fact:
-    source = found.sent[entry.key]
+    source = sightings.sent[entry.key]
     sends = [send for send in source.sends if send.outcome == SendOutcome.ACKNOWLEDGED]
     text = _describe_loss(entry)
     delivery = _find_delivery(sources, entry)
@@ -204,7 +202,7 @@ def _judge_missing(
         if finding.is_of(STALLED):
             return _cite(Word.WARNING, text, finding)
         # Another send with the same time and place may have arrived, and been removed since.
-        is_shared = missing["other_count"] and _has_gaps(sources, found, entry)
+        is_shared = missing["other_count"] and has_gaps(sources, sightings, entry.output_topics)
         if is_shared or not _was_audited(send, source, missing, delivery):
             doubt = (
                 "The output stores no ids, so this may be another send than those of the finding."
@@ -223,7 +221,7 @@ def _judge_missing(
     if source.has_time_zone and all((send.sent_ms or 0) > due_ms for send in sends):
         return Fact(Word.PENDING, f"{text} When the audit ran, it was not yet due.")
     reason = "It may not have been due, or be older than the topic, or newer than the audit."
-    if _has_gaps(sources, found, entry):
+    if has_gaps(sources, sightings, entry.output_topics):
         reason = "Not all records could be searched, so it may have arrived."
     return Fact(Word.UNKNOWN, f"{text} The audit reports no loss. {reason}", "no_finding")
 

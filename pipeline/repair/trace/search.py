@@ -20,7 +20,7 @@ from pipeline.applications.records.identity import hash_columns
 from pipeline.applications.sends.sources import hash_source, open_sends
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import Summary
-from pipeline.repair.sources import AuditedLog, open_cluster, open_copy
+from pipeline.repair.sources import AuditedLog, open_readers
 from pipeline.repair.trace.logs import (
     MAX_COPIES,
     EventKey,
@@ -96,10 +96,7 @@ class Sources:
             AuditedLog._make(map(row.get, AuditedLog._fields)) if row else AuditedLog(*key)
             for key, row in zip(keys, replicas, strict=True)
         ]
-        if self.config.cluster.bootstrap_server:
-            readers = open_cluster(self.config, self.summary["cluster_id"], logs)
-        else:
-            readers = open_copy(self.config.inputs, self.summary["cluster_id"], logs)
+        readers = open_readers(self.config, self.summary["cluster_id"], logs)
         decoders = list(map(load_decoder, self.config.gate.records.formats))
         return [
             IdLog(log.topic, log.partition, reader, identities[log.topic], decoders)
