@@ -270,10 +270,8 @@ class _Context:
         topic_names = _list_topics([*input_flows, *output_flows])
         topic_findings = self._list_topic_findings(topic_names)
         has_transactions = any(row["transaction_count"] for row in topics)
-        has_state = bool(changelogs or local_stores)
-        is_service = has_transactions and not has_state
-        notes = list(_list_notes(inputs))
-        notes += self._explain_differences(inputs, findings) if findings or self._pins else ()
+        is_service = has_transactions and not (changelogs or local_stores)
+        notes = [*_list_notes(inputs), *self._explain_differences(inputs, findings)]
         notes += self._describe_scope(topics, len(copies))
         rules = self._unmet_rules.select_for_writer([name])
         ratio = None if name in self.declared_groups else self._ratios.get(name)
@@ -290,19 +288,19 @@ class _Context:
             topic_findings=topic_findings,
             transaction_findings=self._transaction_findings.get(name, ()),
             unchecked=[
-                *(warn_of_wrong_reads(topic_findings, topic_names) if topic_findings else ()),
+                *warn_of_wrong_reads(topic_findings, topic_names),
                 *self.limits,
                 *self._list_own_doubts(name),
                 *(_describe_gaps(self._gaps[name], deliveries) if name in self._gaps else ()),
                 *(() if deliveries else _list_unchecked_counts(topics)),
                 *self._list_doubts([*topic_names, *INTERNAL_TOPICS]),
-                *(_list_unchecked_findings(findings) if findings else ()),
-                *(stores.list_unchecked_stores(changelogs, local_stores) if has_state else ()),
-                *(_list_unchecked_rules(rules) if rules else ()),
+                *_list_unchecked_findings(findings),
+                *stores.list_unchecked_stores(changelogs, local_stores),
+                *_list_unchecked_rules(rules),
             ],
             notes=notes,
             caveat=self._choose_caveat(name) if is_service or deliveries else "",
-            stores=stores.summarise_stores(changelogs, local_stores) if has_state else [],
+            stores=stores.summarise_stores(changelogs, local_stores),
             periods=_select_copy(periods, copy),
             blockers=self._list_blockers(name, {row["topic"] for row in inputs}),
             draft=self._suggest_declaration(name, inputs, outputs, changelogs),
@@ -385,8 +383,6 @@ class _Context:
 
     def _list_blockers(self, name: str, topics: set[str]) -> list[Finding]:
         """An application that has passed an open transaction, or has left its topic, does not wait for it."""
-        if not self._pins:
-            return []
         former = {row.topic for row in self._findings.get(name, ()) if row.is_of(FORMER_INPUT)}
         return [
             pin
@@ -454,8 +450,6 @@ class _Context:
         return [*doubts, *(gap for delivery in deliveries for gap in delivery.gaps)]
 
     def _list_doubts(self, topics: Sequence[str]) -> list[str]:
-        if not self._doubts:
-            return []
         messages = dict.fromkeys(text for topic in topics for text in self._doubts.get(topic, ()))
         return shorten(list(messages), MAX_NAMED, "summary.json")
 
@@ -466,8 +460,6 @@ def _select_copy(rows: list[Row], copy: int | None) -> list[Row]:
 
 def _hide_partial_lags(inputs: list[Row], findings: Sequence[Finding]) -> list[Row]:
     """If a partition has no commit, the lag of the other partitions would pass for that of the whole topic."""
-    if not findings:
-        return inputs
     uncommitted = {
         row.topic
         for row in findings
