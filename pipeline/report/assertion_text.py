@@ -79,8 +79,6 @@ def _list_other_reasons(summary: Summary) -> Iterator[str]:
     """Yields what would keep the run from passing even if the rules passed."""
     if count := summary["gate"]["failing"]:
         yield f"The run also fails because of {format_count(count, 'finding')}. See the report."
-    for check in run_text.list_unmet_expectations(summary):
-        if not run_text.is_rule(check):
-            yield run_text.describe_unmet(check)
+    yield from run_text.describe_unmet_checks(summary)
     for reason in shorten(summary["could_not_judge"], MAX_NAMED, "the report"):
         yield f"Not checked: {reason}"

@@ -19,9 +19,7 @@ from pipeline.detect import hanging_transaction
 from pipeline.detect.committed_offset import REGRESSED
 from pipeline.detect.markers.classes import MISSING, TORN
 from pipeline.detect.mixed_epochs import SHARED_MARKER
-from pipeline.detect.replicas.classes import (
-    TRUNCATED_LOG,
-)
+from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.detect.served_offset import POSSIBLY_USED, STILL_SERVED
 from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.finding import MAJOR, MINOR, ClassName, Finding

@@ -66,12 +66,11 @@ class _Frame:
         extra_rows = max((row for _, row, _ in self._names), default=0)
         self.canvas = Canvas(WIDTH, HEIGHT + LEGEND * extra_rows, label)
         self.x = x
-        is_far = alert is not None and alert.value > FAR * max(highest, 1e-9)
-        top = max(highest, alert.value) if alert is not None and not is_far else highest
+        self._alert = alert
+        self._is_far = alert is not None and alert.value > FAR * max(highest, 1e-9)
+        top = max(highest, alert.value) if alert is not None and not self._is_far else highest
         self.ticks = choose_value_ticks(top, is_whole=is_whole)
         self._draw_axes(unit)
-        self._alert = alert
-        self._is_far = is_far
 
     def y(self, value: float) -> float:
         share = min(max(value / self.ticks[-1], 0.0), 1.0)
@@ -94,16 +93,16 @@ class _Frame:
     def finish(self) -> Markup:
         """Draws the threshold and the legend, and returns the picture."""
         if self._alert is not None:
-            self._draw_threshold(self._alert, self._is_far)
+            self._draw_threshold(self._alert)
         for number, (at, row, shown) in enumerate(self._names):
             y = HEIGHT + LEGEND * row
             self.canvas.rect(at, y - 15, 9, 9, self._colours[number % len(self._colours)])
             self.canvas.text(at + 13, y - 7, shown, fill=INK)
         return self.canvas.markup()
 
-    def _draw_threshold(self, alert: Alert, is_far: bool) -> None:
-        at = TOP - 7 if is_far else self.y(alert.value)
-        words = alert.words + (FAR_ABOVE if is_far else "")
+    def _draw_threshold(self, alert: Alert) -> None:
+        at = TOP - 7 if self._is_far else self.y(alert.value)
+        words = alert.words + (FAR_ABOVE if self._is_far else "")
         self.canvas.line(
             LEFT, at, WIDTH - RIGHT, at, stroke=ALERT, stroke_dasharray="5 4", class_="alert"
         )

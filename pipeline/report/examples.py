@@ -158,20 +158,9 @@ def name_application(finding: Finding, pattern: str | None) -> str:
 def list_fields(finding: Finding, pattern: str | None) -> Row:
     """Returns the ids, offsets and application of a finding, as far as it has them."""
     names = ["finding_id", "status", "producer_id", "producer_epoch", "transactional_id"]
-    fields = {
-        name: finding.get_column(name)
-        for name in [
-            *names,
-            "group_id",
-            "first_offset",
-            "last_offset",
-            "leader_change_offset",
-            "record_outcome",
-            "record_count",
-            "extent",
-            "end_reason",
-        ]
-    }
+    names += ["group_id", "first_offset", "last_offset", "leader_change_offset"]
+    names += ["record_outcome", "record_count", "extent", "end_reason"]
+    fields = {name: finding.get_column(name) for name in names}
     if finding.is_lower_bound:
         fields["record_count"] = f"at least {finding.record_count}"
     if finding.status == "open":

@@ -153,8 +153,6 @@ def _judge_expectation(check: Check) -> FinalResult | None:
 def _join_lines(lines: Iterable[str]) -> str:
     """Returns a sanitised text of limited length, which any XML reader accepts."""
     text = "\n".join(map(sanitise, lines))
-    return (
-        text
-        if len(text) <= MAX_TEXT
-        else text[:MAX_TEXT] + "\n... This text was cut. See findings.jsonl."
-    )
+    if len(text) <= MAX_TEXT:
+        return text
+    return text[:MAX_TEXT] + "\n... This text was cut. See findings.jsonl."

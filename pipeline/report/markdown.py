@@ -86,7 +86,7 @@ def _render_lines(
     yield f"{describe_result(summary, problems, _quote)}\n"
     if not summary["gate"]["failing"]:
         yield f"{run_text.describe_threshold(summary)}\n"
-    yield from (f"{_quote(answer)}\n" for answer in run_text.list_record_answers(summary))
+    yield from (f"{_quote(line.text)}\n" for line in run_text.list_rule_lines(summary))
     if selection := run_text.describe_selection(summary):
         yield f"The verdict covers only {_quote(selection)}.\n"
     yield from _render_labelled(run_text.list_first_lines(summary))

@@ -6,7 +6,7 @@ lays the problems out for a terminal.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
@@ -17,16 +17,14 @@ from pipeline.gate.policy import is_failing
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.gold.registry.detectors import get_class, get_detector, get_offset_topic
 from pipeline.model.finding import INFO, MINOR, PROVEN, Finding
-from pipeline.model.grouping import group_rows
+from pipeline.model.grouping import group_rows, group_values
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_count, format_offsets, join_first, plural
 from pipeline.report import run_text
 from pipeline.report.causes import find_effects, get_cause_key, is_other_damage
 from pipeline.report.examples import format_location, sort_findings
 from pipeline.report.record_counts import format_records
-from pipeline.report.uncompared import (
-    name_uncompared,
-)
+from pipeline.report.uncompared import name_uncompared
 from pipeline.report.urgency import Urgency, rate_urgency
 from pipeline.report.words import Line, join_some
 from pipeline.settings.sections import Gate
@@ -301,9 +299,8 @@ def build_rows(
     tables = tables.allow_lost()
     findings = load_ranges(tables, [finding for row in problems for finding in row.findings])
     by_id = {finding.finding_id: finding for finding in findings}
-    groups = defaultdict(set)
-    for row in tables.read(GROUP_TOPIC, ["topic", "group_id"], {"role": ["input"]}).to_pylist():
-        groups[row["topic"]].add(row["group_id"])
+    inputs = tables.read(GROUP_TOPIC, ["topic", "group_id"], {"role": ["input"]}).to_pylist()
+    groups = group_values((row["topic"], row["group_id"]) for row in inputs)
     rows = []
     for problem in problems:
         first = problem.first

@@ -34,10 +34,7 @@ from pipeline.report.doubt_text import summarise_doubts
 from pipeline.report.growth import list_grown
 from pipeline.report.night_text import describe_night, list_night_warnings
 from pipeline.report.scope_text import NOT_ON_REDPANDA, ONLY_IN_CLUSTER, name_scope
-from pipeline.report.uncompared import (
-    list_remedies,
-    name_uncompared,
-)
+from pipeline.report.uncompared import list_remedies, name_uncompared
 from pipeline.report.words import (
     MAX_NAMED,
     Line,
@@ -309,11 +306,6 @@ def _list_first_rules(summary: Summary, outcome: str) -> list[Line]:
     ]
 
 
-def list_record_answers(summary: Summary) -> list[str]:
-    """Returns the texts of `list_rule_lines`."""
-    return [line.text for line in list_rule_lines(summary)]
-
-
 def list_doubts(summary: Summary) -> list[str]:
     """Returns all that could not be checked: expectations, and then parts of the input."""
     checks = [check for check in list_unmet_expectations(summary) if check["outcome"] == "unknown"]
@@ -333,10 +325,12 @@ def list_unmet_expectations(summary: Summary) -> list[Check]:
     return [check for check in checks if check["name"] not in REPORTED_ELSEWHERE]
 
 
-def describe_unmet(check: Check) -> str:
-    """Says that an expectation failed or could not be evaluated, with its first evidence."""
-    outcome = "failed" if check["outcome"] == "failed" else "could not be evaluated"
-    return ": ".join([f"The check {check['name']} {outcome}", *check["evidence"][:1]])
+def describe_unmet_checks(summary: Summary) -> Iterator[str]:
+    """Yields the checks that keep the run from passing, besides its rules, each with its first evidence."""
+    for check in list_unmet_expectations(summary):
+        if not is_rule(check):
+            outcome = "failed" if check["outcome"] == "failed" else "could not be evaluated"
+            yield ": ".join([f"The check {check['name']} {outcome}", *check["evidence"][:1]])
 
 
 def describe_counts(summary: Summary) -> str:

@@ -232,7 +232,7 @@ def _print_top(target: Console, content: _Content, brevity: Brevity) -> None:
     )
     print_labelled(target, warnings)
     print_labelled(target, list_suspected(content.result.findings))
-    print_labelled(target, _list_unmet_checks(summary))
+    print_labelled(target, [Line("Gate", text) for text in run_text.describe_unmet_checks(summary)])
 
 
 def _print_bottom(
@@ -328,13 +328,6 @@ def _print_advice(target: Console, problems: list[Problem]) -> None:
 def _print_steps(target: Console, steps: Iterable[Step]) -> None:
     for number, step in enumerate(steps):
         print_step(target, step, prefix=f"{'' if number else COMMAND:9} ")
-
-
-def _list_unmet_checks(summary: Summary) -> Iterator[Line]:
-    """Yields the checks of the gate that keep the run from passing, besides its rules."""
-    for check in run_text.list_unmet_expectations(summary):
-        if not run_text.is_rule(check):
-            yield Line("Gate", run_text.describe_unmet(check))
 
 
 def _list_doubts(summary: Summary, brevity: Brevity) -> Iterator[Line]:

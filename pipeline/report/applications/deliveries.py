@@ -190,8 +190,7 @@ class Delivery(NamedTuple):
         """Faults get a chart of their own, because they would not show beside millions of records."""
         # Of several runs on one copy, the newest counts.
         by_time = {run.copied_ms: run for run in self.runs if run.is_complete and run.copied_ms}
-        runs = list(by_time.values())
-        runs.sort(key=lambda run: run.copied_ms or 0)
+        runs = [by_time[time_ms] for time_ms in sorted(by_time)]
         outcomes = [name for name in self._list_outcomes() if name not in ("dropped", "unchecked")]
         drawn = []
         for names in (outcomes[:2], outcomes[2:]):

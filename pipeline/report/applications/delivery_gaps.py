@@ -6,10 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.model.delivery import Delivery
 from pipeline.model.text import format_count, plural
-from pipeline.report.uncompared import (
-    HOW_TO_COMPARE,
-    is_uncompared,
-)
+from pipeline.report.uncompared import HOW_TO_COMPARE, is_uncompared
 
 UPDATES_NOT_CHECKED = (
     "Updates were not checked, because only the keys could be compared. Declare version, or the columns partition "

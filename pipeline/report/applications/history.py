@@ -28,23 +28,16 @@ def tell_history(periods: Sequence[Row], findings: Sequence[Finding]) -> list[Re
         for row in findings
         if row.code == consumer_history.DETECTOR.code and row.status in CURRENT
     ]
-    events = [
-        (
-            finding.first_timestamp_ms or finding.last_timestamp_ms or 0,
-            Remark("neutral" if finding.severity == INFO else "look", finding.explanation),
-        )
-        for finding in own[:_MAX_FINDINGS]
-    ]
     stretches: list[list[Row]] = []
     for row in sorted(periods, key=lambda row: row["number"]):
         if stretches and _is_idle(row) and _is_idle(stretches[-1][-1]):
             stretches[-1].append(row)
         else:
             stretches.append([row])
-    events = [
-        *((rows[0]["start_ms"], _describe_periods(rows)) for rows in stretches),
-        *events,
-    ]
+    events = [(rows[0]["start_ms"], _describe_periods(rows)) for rows in stretches]
+    for finding in own[:_MAX_FINDINGS]:
+        remark = Remark("neutral" if finding.severity == INFO else "look", finding.explanation)
+        events.append((finding.first_timestamp_ms or finding.last_timestamp_ms or 0, remark))
     remarks = [
         Remark(level, f"{format_utc(time_ms)}: {text}" if time_ms else text)
         for time_ms, (level, text) in sorted(events, key=lambda event: event[0])
