@@ -40,6 +40,7 @@ from schemas import bronze, silver
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import OFFSETS_TOPIC, ControlType
 from schemas.delivery import DELIVERY
+from schemas.gold import ENDED
 from schemas.spark_jobs import SPARK_JOB
 from schemas.table import Table
 
@@ -95,11 +96,7 @@ class CopyTables:
         self._has_fetch = "coverage" in summary and "fetched" in summary["coverage"]
         self._copy = replicas[0]["copy"]
         self.all_findings = findings
-        self.findings = [
-            finding
-            for finding in findings
-            if finding.status not in ("resolved", "ended", "not_seen")
-        ]
+        self.findings = [row for row in findings if row.status not in (*ENDED, "not_seen")]
         self.declarations = summary.get("declared_applications", ())
         self._steady_ratios = summary.get("steady_ratios", {})
         # A rule is named records.KIND.TOPICS, with its options after colons.

@@ -19,7 +19,6 @@ from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.report.words import Row, name_partition
 from pipeline.storage.tables.run_tables import RunTables
 from schemas.codes import INTERNAL_TOPICS, TWO_PHASE_TIMEOUT_MS
-from schemas.gold import ENDED
 
 _NOT_ABOUT_READING = (
     DoubtKind.FINDING_LIMIT,
@@ -103,9 +102,7 @@ def _find_slow_ids(copy: CopyTables) -> set[str | None]:
     return {
         finding.transactional_id
         for finding in copy.findings
-        if finding.is_of(LONG_RUNNING)
-        and finding.last_timestamp_ms is None
-        and finding.status not in ENDED
+        if finding.is_of(LONG_RUNNING) and finding.last_timestamp_ms is None
     }
 
 

@@ -171,11 +171,8 @@ def match_findings(
     related = []
     for finding in sort_findings(findings):
         names = (finding.topic, finding.partition_name, finding.code, finding.label)
-        if question in (
-            format_location(finding),
-            finding.transactional_id,
-            finding.group_id,
-        ) or (
+        exact_names = (format_location(finding), finding.transactional_id, finding.group_id)
+        if question in exact_names or (
             place
             and place.offset is not None
             and covers(finding, place.topic, place.partition, place.offset)

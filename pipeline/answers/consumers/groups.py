@@ -142,6 +142,7 @@ class _Group(NamedTuple):
         troubles: What may keep a consumer from continuing, for the positions where anything does.
         former_topics: The group no longer reads these, so its positions in them have no troubles.
         outcome_counts: The number of its commits with each outcome.
+        findings: Those that name the group.
         waits: The findings about records that still wait for the group.
     """
 
@@ -153,6 +154,7 @@ class _Group(NamedTuple):
     troubles: dict[Key, list[Part]]
     former_topics: set[str | None]
     outcome_counts: Mapping[str, int]
+    findings: list[Finding]
     waits: list[Finding]
 
     @property
@@ -190,9 +192,8 @@ def _read_group(copy: CopyTables, name: str) -> _Group | None:
     newest = read_newest(copy, name, ["materialised", "deleted", "no_group"])
     commits = {key: row for key, row in newest.items() if row["outcome"] == "materialised"}
     positions = _locate(copy, commits)
-    former_topics = {
-        row.topic for row in copy.findings if row.group_id == name and row.is_of(FORMER_INPUT)
-    }
+    findings = [finding for finding in copy.findings if finding.group_id == name]
+    former_topics = {finding.topic for finding in findings if finding.is_of(FORMER_INPUT)}
     troubles = {
         key: trouble
         for key, position in positions.items()
@@ -208,7 +209,8 @@ def _read_group(copy: CopyTables, name: str) -> _Group | None:
         troubles=troubles,
         former_topics=former_topics,
         outcome_counts=copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[name]),
-        waits=_list_waits(copy, name, commits),
+        findings=findings,
+        waits=_list_waits(findings, commits),
     )
 
 
@@ -218,15 +220,15 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
     for trouble in list(group.troubles.values())[:MAX_NAMED]:
         yield from trouble
     yield from describe_removals(copy, group.tool, group.commits)
-    yield from _list_doubts(copy, group.name, group.commits, group.outcome_counts["undecided"])
-    yield from _cite_warnings(copy, group.name)
+    yield from _list_doubts(copy, group)
+    yield from _cite_warnings(copy, group)
     yield from _cite_other_offsets(copy, group)
-    for finding in _list_doubtful_notes(copy, group.name)[:MAX_NAMED]:
+    for finding in _list_doubtful_notes(copy, group)[:MAX_NAMED]:
         yield cite_finding(Word.UNKNOWN, finding)
     yield from describe_rewinds(copy, group.name, group.generations)
     yield from list_warnings(copy, [position.replica for position in group.positions.values()])
     if not group.explained_partitions:
-        yield from _check_rebalances(copy, group.name, group.generations, group.positions)
+        yield from _check_rebalances(copy, group)
     yield from _cite_waits(group)
     yield from _check_last_commit(copy, group)
     if any(
@@ -352,24 +354,18 @@ def _list_free_positions(copy: CopyTables, group: _Group) -> list[_Position]:
     ]
 
 
-def _list_doubtful_notes(copy: CopyTables, group: str) -> list[Finding]:
+def _list_doubtful_notes(copy: CopyTables, group: _Group) -> list[Finding]:
     note_ids = {finding.finding_id for finding in copy.doubtful_notes}
-    return [
-        finding
-        for finding in copy.findings
-        if finding.group_id == group
-        and (finding.finding_id in note_ids or finding.is_of(POSSIBLE_SKIP))
-    ]
+    return [row for row in group.findings if row.finding_id in note_ids or row.is_of(POSSIBLE_SKIP)]
 
 
-def _list_waits(copy: CopyTables, group: str, commits: dict[Key, Row]) -> list[Finding]:
+def _list_waits(findings: Sequence[Finding], commits: dict[Key, Row]) -> list[Finding]:
     """Returns the findings about records that still wait, because the group has not moved since."""
     offsets = {name_partition(row): row["committed_offset"] for row in commits.values()}
     return [
         finding
-        for finding in copy.findings
-        if finding.group_id == group
-        and finding.is_of(*WAIT_CLASSES)
+        for finding in findings
+        if finding.is_of(*WAIT_CLASSES)
         and finding.first_offset == offsets.get(finding.partition_name)
     ]
 
@@ -383,16 +379,14 @@ def _list_cut_logs(copy: CopyTables, group: str) -> list[Key]:
     return [(OFFSETS_TOPIC, partition) for partition in cut if not own or partition in own]
 
 
-def _check_rebalances(
-    copy: CopyTables, group: str, generations: Sequence[Row], positions: dict[Key, _Position]
-) -> Iterator[Part]:
-    commits_ms = [position.commit["append_ms"] or 0 for position in positions.values()]
+def _check_rebalances(copy: CopyTables, group: _Group) -> Iterator[Part]:
+    commits_ms = [position.commit["append_ms"] or 0 for position in group.positions.values()]
     since_ms = max([copy.end_ms - _STORM_MS, *commits_ms])
-    recent = sum((row["max_timestamp_ms"] or 0) > since_ms for row in generations)
-    has_records_left = any(position.has_records_left for position in positions.values())
+    recent = sum((row["max_timestamp_ms"] or 0) > since_ms for row in group.generations)
+    has_records_left = any(position.has_records_left for position in group.positions.values())
     if recent >= _STORM_REBALANCES and has_records_left:
         text = (
-            f"Group {group} has records to read, but it rebalanced {recent:,} times in the last hour without a "
+            f"Group {group.name} has records to read, but it rebalanced {recent:,} times in the last hour without a "
             "commit."
         )
         yield Fact(Word.WARNING, text, "rebalances")
@@ -525,33 +519,29 @@ def _describe_blocks(copy: CopyTables, group: str, commits: dict[Key, Row]) -> I
     yield from advise_on_open(copy, [*writers, *blockers])
 
 
-def _list_doubts(
-    copy: CopyTables, group: str, commits: dict[Key, Row], undecided: int
-) -> Iterator[Fact]:
-    own_logs = {(OFFSETS_TOPIC, row["offsets_partition"]) for row in commits.values()}
+def _list_doubts(copy: CopyTables, group: _Group) -> Iterator[Fact]:
+    own_logs = {(OFFSETS_TOPIC, row["offsets_partition"]) for row in group.commits.values()}
     unread = []
-    for topic, partition in sorted(commits.keys() | own_logs):
+    for topic, partition in sorted(group.commits.keys() | own_logs):
         replica = copy.partitions.get((topic, partition))
         if replica is None or is_partly_read(copy, replica):
             unread.append(f"{topic}-{partition}")
     if unread:
         text = (
-            f"Group {group} depends on {join_some(unread)}. The audit has no replica of these that is "
+            f"Group {group.name} depends on {join_some(unread)}. The audit has no replica of these that is "
             "complete and known to be in sync."
         )
         yield Fact(Word.UNKNOWN, text, "partly_read")
-    if undecided:
+    if undecided := group.outcome_counts["undecided"]:
         text = f"The outcome of {format_count(undecided, 'offset commit')} is unknown."
         yield Fact(Word.UNKNOWN, text, "undecided")
 
 
-def _cite_warnings(copy: CopyTables, group: str) -> Iterator[Fact]:
+def _cite_warnings(copy: CopyTables, group: _Group) -> Iterator[Fact]:
     findings = [
         finding
-        for finding in copy.findings
-        if finding.group_id == group
-        and finding.severity != "info"
-        and not finding.is_of(*_DESCRIBED_CLASSES)
+        for finding in group.findings
+        if finding.severity != "info" and not finding.is_of(*_DESCRIBED_CLASSES)
     ]
     for finding in findings[:MAX_NAMED]:
         fact = cite_finding(Word.WARNING, finding)

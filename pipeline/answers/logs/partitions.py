@@ -57,12 +57,7 @@ def answer_partition(copy: CopyTables, replica: Row) -> Iterator[Part]:
     if replica["topic"] not in INTERNAL_TOPICS:
         yield _describe_last_offsets(copy, replica, is_blocked=blocker is not None)
         yield _count_records(copy, [replica])
-    yield from _list_aborts(copy, [replica])
-    yield from describe_counted_logs(copy, {(replica["topic"], replica["partition"]): 0})
-    yield from advise_readers(copy, [replica])
-    yield from [CHECK_SENDS] if _cite_gaps(copy, [replica]) else []
-    yield from _list_groups(copy, [replica])
-    yield from check_idempotence(copy, [replica])
+    yield from _complete_answer(copy, [replica])
 
 
 def answer_topic(copy: CopyTables, topic: str) -> Iterator[Part]:
@@ -95,20 +90,21 @@ def answer_topic(copy: CopyTables, topic: str) -> Iterator[Part]:
         yield Fact(
             "", f"... and {len(keys) - MAX_PARTITIONS:,} more partitions. Ask for them by name."
         )
+    yield from _complete_answer(copy, replicas)
+
+
+def _complete_answer(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Part]:
+    """Yields the history of some partitions, and what to do about the transactions that block their readers."""
+    keys = dict.fromkeys((replica["topic"], replica["partition"]) for replica in replicas)
     yield from _list_aborts(copy, replicas)
     yield from describe_counted_logs(copy, dict.fromkeys(keys, 0))
-    yield from advise_readers(copy, replicas)
-    yield from [CHECK_SENDS] if _cite_gaps(copy, replicas) else []
-    yield from _list_groups(copy, replicas)
-    yield from check_idempotence(copy, replicas)
-
-
-def advise_readers(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Part]:
-    """Says what to do about the transactions that block these partitions, or that hold offsets for them."""
-    keys = dict.fromkeys((replica["topic"], replica["partition"]) for replica in replicas)
     pending = [row for row in copy.pending_commits if (row["topic"], row["partition"]) in keys]
     blockers = [copy.blockers[key] for key in keys if key in copy.blockers]
     yield from advise_on_open(copy, [*blockers, *find_pending_writers(copy, pending)])
+    if _cite_gaps(copy, replicas):
+        yield CHECK_SENDS
+    yield from _list_groups(copy, replicas)
+    yield from check_idempotence(copy, replicas)
 
 
 def _list_groups(copy: CopyTables, replicas: Sequence[Row]) -> Iterator[Part]:
@@ -374,11 +370,9 @@ def _describe_state(
     """Returns all that speaks against reading these partitions. Only without any are they CLEAR."""
     keys = dict.fromkeys((replica["topic"], replica["partition"]) for replica in replicas)
     blockers = [copy.blockers[key] for key in keys if key in copy.blockers]
-    lines = (
-        [Fact(Word.BLOCKED, describe_blockers(copy, blockers), "open_transaction")]
-        if blockers
-        else []
-    )
+    lines = []
+    if blockers:
+        lines.append(Fact(Word.BLOCKED, describe_blockers(copy, blockers), "open_transaction"))
     hangs = [row for row in list_replica_hangs(copy) if (row.topic, row.partition) in keys]
     lines += [
         Fact(Word.BLOCKED, f"{row.title}.", "open_on_replica", row.finding_id) for row in hangs

@@ -233,11 +233,9 @@ def _describe_marker(copy: CopyTables, replica: Row, batch: Row) -> Iterator[Par
 def describe_next_data(replica: Row, offset: int, contents: Contents) -> str:
     """Says how far the markers and aborted records reach that begin at an offset, and what follows them."""
     stop, content = contents.next_data or (replica["log_end_offset"], None)
-    text = (
-        f"Offsets {offset} to {stop - 1} hold nothing for a read_committed consumer. "
-        if stop - offset > 1
-        else ""
-    )
+    text = ""
+    if stop - offset > 1:
+        text = f"Offsets {offset} to {stop - 1} hold nothing for a read_committed consumer. "
     if content is None:
         return f"{text}No record follows up to the log end offset, {stop}."
     if content is Content.READABLE:

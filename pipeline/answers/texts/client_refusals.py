@@ -184,8 +184,6 @@ def _is_copied_later(copy: CopyTables, replica_ids: Sequence[int], time_ms: int 
 
 
 def _name_sequences(sequences: Sequence[int]) -> str:
-    return (
-        f"sequences {sequences[0]} to {sequences[-1]}"
-        if sequences[1:]
-        else f"sequence {sequences[0]}"
-    )
+    if sequences[1:]:
+        return f"sequences {sequences[0]} to {sequences[-1]}"
+    return f"sequence {sequences[0]}"

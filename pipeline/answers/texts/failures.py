@@ -80,9 +80,8 @@ def _list_failed(
         return []
 
     mentions = find_mentions(alone, ids=ids)
-    is_of_producer = any(error.family == PRODUCERS for error in errors) or _PRODUCER_LOG.search(
-        event.text
-    )
+    has_producer_error = any(error.family == PRODUCERS for error in errors)
+    is_of_producer = has_producer_error or _PRODUCER_LOG.search(event.text)
     has_record = any(place.offset is not None for place in mentions.places)
     if has_record and not errors and not is_of_producer:  # Such a ticket asks about that record.
         return []

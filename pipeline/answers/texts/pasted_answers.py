@@ -88,17 +88,16 @@ def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[SubjectAnswe
         subject: questions.answer(copies, subject) or _answer_absent(copies, subject, mentions)
         for subject in subjects[:MAX_QUESTIONS]
     }
-    job = _answer_spark_job(copies[0], paste)
-    if paste.has_incomplete_report:
-        job.add([INCOMPLETE_REPORT])
+    newest = copies[0]
+    job = _answer_spark_job(newest, paste)
     if not job and not any(answers.values()):
         return []
-    _add_findings(copies[0], answers)
-    resets = _answer_resets(copies[0], paste)
-    refused = _answer_refusals(copies[0], refusals, describe_refusal)
-    sends = _answer_refusals(copies[0], batches, describe_refused_batch)
+    _add_findings(newest, answers)
+    resets = _answer_resets(newest, paste)
+    refused = _answer_refusals(newest, refusals, describe_refusal)
+    sends = _answer_refusals(newest, batches, describe_refused_batch)
     sends.add([*describe_unmatched_acks(paste, batches), *describe_repeats(acknowledgements)])
-    failed = _answer_failed_writes(copies[0], paste, answers)
+    failed = _answer_failed_writes(newest, paste, answers)
     if unsure := next(filter(_may_have_lost_sends, [refused, sends, failed]), None):
         unsure.add([CHECK_SENDS])
     result = [
@@ -108,26 +107,25 @@ def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[SubjectAnswe
     for answer in chain.from_iterable(sorted(answers.values(), key=_is_ordinary)):
         _drop_repeats(answer, result, answers)
         result.append(answer)
-    clues = _collect_clues(copies[0], answers, mentions)
+    clues = _collect_clues(newest, answers, mentions)
     if refusals:
-        clues = _add_refusal_clues(clues, copies[0], refusals, refused)
+        clues = _add_refusal_clues(clues, newest, refusals, refused)
     elif batches and {fact.kind for fact in sends.facts} == {Outcome.NOT_STORED}:
         clues = clues._replace(refuted=frozenset([Outcome.OLD_RETRY]))
     clues = _add_empty_clues(clues, failed)
     result += answer_errors(
         paste, clues._replace(shown=clues.shown | {fact.kind for fact in job.facts})
     )
-    result += _compare_tickets(copies[0], paste)
-    if progress := SubjectAnswer().add(describe_batches(copies[0], paste.batches)):
+    result += _compare_tickets(newest, paste)
+    if progress := SubjectAnswer().add(describe_batches(newest, paste.batches)):
         result.append(progress)
-    pasted = describe_pasted(paste, set(map(name_partition, copies[0].partitions.values())))
-    if pasted:
+    if pasted := describe_pasted(paste, set(map(name_partition, newest.partitions.values()))):
         note = "The pasted text may be older or newer than the audit. By itself, it shows the following."
         pasted.facts.insert(0, Fact("Note", note))
         result.append(pasted)
     problems = [fact for subject in answers for fact in questions.cite_problems(copies, subject)]
     _add_problems(result, paste, mentions, problems, has_fault=bool(failed or resets))
-    rest = SubjectAnswer().add(_list_unanswered(copies[0], mentions, subjects, answers))
+    rest = SubjectAnswer().add(_list_unanswered(newest, mentions, subjects, answers))
     return [*result, rest] if rest else result
 
 
@@ -216,6 +214,8 @@ def _answer_spark_job(copy: CopyTables, paste: Paste) -> SubjectAnswer:
             "setting applications."
         )
         result.facts[MAX_QUESTIONS:] = [Fact("More", more)]
+    if paste.has_incomplete_report:
+        result.add([INCOMPLETE_REPORT])
     return result
 
 
@@ -243,14 +243,10 @@ def _answer_refusals(
     result = SubjectAnswer([describe(copy, refusal) for refusal in refusals[:MAX_QUESTIONS]])
     result.facts.sort(key=lambda fact: fact.label is not Word.LOST)
     if rest := refusals[MAX_QUESTIONS:]:
-        result.add(
-            [
-                Fact(
-                    "More",
-                    f"This leaves out {len(rest):,} more of the refused batches. Paste their lines alone.",
-                )
-            ]
+        text = (
+            f"This leaves out {len(rest):,} more of the refused batches. Paste their lines alone."
         )
+        result.add([Fact("More", text)])
     return result
 
 
