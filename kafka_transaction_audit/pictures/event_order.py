@@ -13,8 +13,9 @@ from enum import IntEnum, auto
 from typing import NamedTuple
 
 from kafka_transaction_audit.pictures.rows import Row, TransactionalIdRows
-from kafka_transaction_audit.pictures.style import has_client_time, name_partition
+from kafka_transaction_audit.pictures.style import has_client_time
 from pipeline.model.grouping import group_rows
+from pipeline.report.words import name_partition
 
 
 class Phase(IntEnum):

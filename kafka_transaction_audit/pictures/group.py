@@ -10,6 +10,7 @@ from kafka_transaction_audit.pictures.label_places import hide_crowded_captions,
 from kafka_transaction_audit.pictures.rows import IN_FORCE, GroupRows, Mark, Row
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import format_count
+from pipeline.report.words import name_partition
 from schemas.codes import OFFSETS_TOPIC
 
 if TYPE_CHECKING:
@@ -34,11 +35,11 @@ def draw(rows: GroupRows) -> Figure:
     if not commits:
         return style.draw_nothing(f"The log has only deleted offsets of group {rows.group_id}")
     rings = _find_rings(rows.commits, rows.marks)
-    by_partition = group_rows(rows.commits, style.name_partition)
+    by_partition = group_rows(rows.commits, name_partition)
     names = _order_panels(rows.marks, rings, commits)
     height = _PANEL_HEIGHT * len(names) + 60
     figure = style.make_figure(f"Group {rows.group_id}", rows.notes, height, names, share_x=True)
-    focus = next((commit for commit, _ in rings if style.name_partition(commit) == names[0]), None)
+    focus = next((commit for commit, _ in rings if name_partition(commit) == names[0]), None)
     x_range = _choose_opening(rows, by_partition[names[0]], focus)
     end = max(map(_get_effect_offset, [*rows.commits, *rows.rebalances])) + 1
     for panel, name in enumerate(names, 1):
@@ -54,7 +55,7 @@ def draw(rows: GroupRows) -> Figure:
         style.set_whole_ticks(figure.get_subplot(panel, 1).yaxis, y_range, "committed offset")
         figure.update_xaxes(range=x_range, row=panel)
     for commit, marks in rings:
-        panel = names.index(style.name_partition(commit)) + 1
+        panel = names.index(name_partition(commit)) + 1
         style.add_ring(figure, commit["offset"], _get_height(commit), marks, panel)
     x_title = f"offset in {OFFSETS_TOPIC}-{commits[0]['offsets_partition']}"
     style.set_whole_ticks(figure.get_subplot(len(names), 1).xaxis, x_range, x_title)
@@ -66,7 +67,7 @@ def _order_panels(
     marks: Sequence[Mark], rings: Sequence[tuple[Row, list[Mark]]], commits: Sequence[Row]
 ) -> list[str]:
     """Even if no commit has the first mark, its records come before the irregular commits of other partitions."""
-    names = dict.fromkeys(map(style.name_partition, [*(commit for commit, _ in rings), *commits]))
+    names = dict.fromkeys(map(name_partition, [*(commit for commit, _ in rings), *commits]))
     ringed_ids = {mark.finding_id for _, own in rings for mark in own}
     if not marks or marks[0].finding_id in ringed_ids:
         return list(names)
@@ -119,7 +120,7 @@ def _find_served_commit(
         row
         for row in reversed(commits)
         if row["committed_offset"] == served_offset != marked["committed_offset"]
-        and style.name_partition(row) == style.name_partition(marked)
+        and name_partition(row) == name_partition(marked)
     )
     return next(candidates, None)
 
@@ -181,17 +182,9 @@ def _draw_rebalances(
         line={"color": colour, "dash": "dot", "width": 1.5},
         hovertext=[text for text in texts for _ in range(3)],
     )
-    style.add_trace(
-        figure,
-        None,
-        panel,
-        x=[row["offset"] for row in rebalances],
-        y=[top] * len(rebalances),
-        mode="text",
-        text=[f"g{row['generation']}" for row in rebalances],
-        textposition="top center",
-        textfont={"color": colour, "size": 11},
-    )
+    captions = [(row["offset"], top, f"g{row['generation']}") for row in rebalances]
+    font = {"color": colour, "size": 11}
+    style.add_texts(figure, captions, panel, textposition="top center", textfont=font)
 
 
 def _draw_level(figure: Figure, panel: int, commits: Sequence[Row], end: int) -> None:
@@ -258,11 +251,7 @@ def _draw_markers(figure: Figure, panel: int, commits: Sequence[Row]) -> None:
             x=[row["marker_offset"] for row in rows],
             y=[row["committed_offset"] for row in rows],
             mode="markers",
-            marker={
-                "symbol": style.MARKER_SYMBOLS[kind],
-                "color": style.OUTCOME_COLOURS[kind],
-                "size": 10,
-            },
+            marker=style.choose_marker(kind, 10),
             hovertext=list(map(_describe_commit, rows)),
         )
 
@@ -299,7 +288,7 @@ def _draw_commits(
 
 def _describe_commit(row: Row) -> str:
     return style.format_lines(
-        f"{style.name_partition(row)} at {row['committed_offset']}: {row['outcome']}",
+        f"{name_partition(row)} at {row['committed_offset']}: {row['outcome']}",
         f"offset {row['offset']} of {OFFSETS_TOPIC}-{row['offsets_partition']}",
         f"producer {row['producer_id']}, epoch {row['producer_epoch']}"
         if row["is_transactional"]

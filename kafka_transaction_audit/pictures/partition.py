@@ -141,11 +141,7 @@ def _draw_batches(figure: Figure, batches: Sequence[Row], times: Sequence[dateti
             x=[time for time, _ in items],
             y=[row["offset"] for _, row in items],
             mode="markers",
-            marker={
-                "symbol": style.MARKER_SYMBOLS.get(kind, "circle"),
-                "color": style.OUTCOME_COLOURS.get(kind, style.INK),
-                "size": 10 if kind else 7,
-            },
+            marker=style.choose_marker(kind, 10 if kind else 7, "circle"),
             hovertext=[
                 style.describe_batch(
                     row,

@@ -9,6 +9,7 @@ from kafka_transaction_audit.pictures import style
 from kafka_transaction_audit.pictures.label_places import hide_crowded_captions, place_labels
 from kafka_transaction_audit.pictures.rows import Mark, ProducerRows, Row
 from pipeline.model.grouping import group_rows
+from pipeline.report.words import name_partition
 
 if TYPE_CHECKING:
     from plotly.graph_objects import Figure
@@ -23,8 +24,8 @@ def draw(rows: ProducerRows) -> Figure:
     marks_by_batch = [[row for row in rows.batches if mark.is_at_batch(row)] for mark in rows.marks]
     marked = [batch for batches in marks_by_batch for batch in batches]
     irregular = [batch for batch in rows.batches if batch["is_irregular"]]
-    by_partition = group_rows(rows.batches, style.name_partition)
-    names = list(dict.fromkeys(map(style.name_partition, [*marked, *irregular, *rows.batches])))
+    by_partition = group_rows(rows.batches, name_partition)
+    names = list(dict.fromkeys(map(name_partition, [*marked, *irregular, *rows.batches])))
     height = _PANEL_HEIGHT * len(names) + 40
     title = f"Producer {rows.producer_id}"
     if rows.transactional_id is not None:
@@ -99,17 +100,11 @@ def _draw_batches(figure: Figure, panel: int, batches: Sequence[Row], epochs: li
             hovertext=[text for text in texts for _ in range(3)],
         )
         if has_captions:
-            style.add_trace(
-                figure,
-                None,
-                panel,
-                x=[row["offset"] for row in rows],
-                y=[_get_sequences(row)[0] for row in rows],
-                mode="text",
-                text=[f"e{row['producer_epoch']}     " for row in rows],
-                textposition="top left",
-                textfont_size=10,
-            )
+            captions = [
+                (row["offset"], _get_sequences(row)[0], f"e{row['producer_epoch']}     ")
+                for row in rows
+            ]
+            style.add_texts(figure, captions, panel, textposition="top left", textfont_size=10)
 
 
 def _describe_fate(batch: Row) -> str:
@@ -145,11 +140,7 @@ def _draw_markers(
             text=[f"e{row['producer_epoch']}" for row in rows],
             textposition="bottom center",
             textfont_size=10,
-            marker={
-                "symbol": style.MARKER_SYMBOLS.get(kind, "square"),
-                "color": colour,
-                "size": 12,
-            },
+            marker=style.choose_marker(kind, 12),
             hovertext=list(map(style.describe_batch, rows)),
         )
 

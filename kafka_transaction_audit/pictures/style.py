@@ -15,7 +15,7 @@ from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.model.escaping import quote_words
 from pipeline.model.text import format_count, sanitise
 from pipeline.report.figures.svg import FONT, clip_name
-from pipeline.report.words import format_instant
+from pipeline.report.words import format_instant, name_partition
 from schemas.codes import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
@@ -54,10 +54,6 @@ def escape(name: object) -> str:
 
 def format_name(name: str, length: int = 40) -> str:
     return escape(clip_name(name, length))
-
-
-def name_partition(row: Row) -> str:
-    return f"{row['topic']}-{row['partition']}"
 
 
 def fade(colour: str, opacity: float) -> str:
@@ -176,6 +172,21 @@ def add_trace(figure: Figure, name: str | None, panel: int = 1, /, **properties:
         col=1,
         **properties,
     )
+
+
+def add_texts(
+    figure: Figure, texts: Sequence[tuple[float, float, str]], panel: int = 1, **properties: Any
+) -> None:
+    """Takes the x, the y and the words of each text. They get no entry in the legend."""
+    if texts:
+        xs, ys, words = map(list, zip(*texts, strict=True))
+        add_trace(figure, None, panel, x=xs, y=ys, mode="text", text=words, **properties)
+
+
+def choose_marker(kind: str, size: int, other_symbol: str = "square") -> dict[str, Any]:
+    """Returns the look of a COMMIT or an ABORT marker. Any other kind gets `other_symbol`."""
+    symbol = MARKER_SYMBOLS.get(kind, other_symbol)
+    return {"symbol": symbol, "color": OUTCOME_COLOURS.get(kind, INK), "size": size}
 
 
 def join_segments(segments: Iterable[Sequence[tuple[Any, Any]]]) -> dict[str, list[Any]]:

@@ -11,6 +11,7 @@ from kafka_transaction_audit.pictures.event_order import OrderedEvent, order_eve
 from kafka_transaction_audit.pictures.label_places import place_labels
 from kafka_transaction_audit.pictures.rows import Mark, Row, TransactionalIdRows
 from pipeline.model.grouping import group_rows
+from pipeline.report.words import name_partition
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 
 if TYPE_CHECKING:
@@ -31,10 +32,10 @@ def draw(rows: TransactionalIdRows) -> Figure:
     """Returns the picture, opened at the first mark, or else at the last events."""
     events = order_events(rows)
     lanes: dict[str | None, Placed] = {None: []}
-    lanes |= {style.name_partition(row): [] for row in sorted(rows.batches, key=_rank_lane)}
+    lanes |= {name_partition(row): [] for row in sorted(rows.batches, key=_rank_lane)}
     lanes |= {name: [] for name, _ in _list_missing(rows.marks) if name not in lanes}
     deleted = [mark for mark in rows.marks if mark.is_only_in_snapshot]
-    lanes |= {_name_partition(mark): [] for mark in deleted if _name_partition(mark) not in lanes}
+    lanes |= {_get_lane(mark): [] for mark in deleted if _get_lane(mark) not in lanes}
     for x, event in enumerate(events):
         lanes[event.lane].append((x, event.row))
     title = f"Transactional id {rows.transactional_id}"
@@ -48,7 +49,7 @@ def draw(rows: TransactionalIdRows) -> Figure:
             _draw_batches(figure, y, placed)
     places = _draw_marks(figure, events, list(lanes), rows.marks)
     for mark in deleted:
-        places[mark] = _draw_deleted(figure, events, list(lanes).index(_name_partition(mark)), mark)
+        places[mark] = _draw_deleted(figure, events, list(lanes).index(_get_lane(mark)), mark)
     figure.update_yaxes(
         range=[len(lanes) + 0.1, -0.9],
         tickvals=list(range(len(lanes))),
@@ -70,14 +71,14 @@ def _name_lane(name: str | None, placed: Placed) -> str:
     return "coordinator" if name is None else style.format_name(name, 26)
 
 
-def _name_partition(mark: Mark) -> str:
+def _get_lane(mark: Mark) -> str:
     return f"{mark.topic}-{mark.partition}"
 
 
 def _list_missing(marks: Sequence[Mark]) -> list[tuple[str, Mark]]:
     """Returns the marks that name a partition, but point at the decision, because the partition has no marker."""
     return [
-        (_name_partition(mark), mark)
+        (_get_lane(mark), mark)
         for mark in marks
         if mark.offset_topic == TXN_TOPIC and mark.topic not in (None, TXN_TOPIC)
     ]
@@ -117,30 +118,10 @@ def _draw_fences(figure: Figure, transactions: Sequence[Row], steps: Placed) -> 
         elif step["cause"] == "init_again":
             labels[x] = "InitProducerId"
     line = {"color": style.REMARK, "width": 1.5, "dash": "dot"}
-    figure.update_layout(
-        shapes=[
-            {
-                "type": "line",
-                "x0": x - 0.5,
-                "x1": x - 0.5,
-                "y0": 0,
-                "y1": 0.93,
-                "yref": "paper",
-                "line": line,
-                "layer": "below",
-            }
-            for x in labels
-        ]
-    )
-    style.add_trace(
-        figure,
-        None,
-        x=[x - 0.5 for x in labels],
-        y=[-0.78] * len(labels),
-        mode="text",
-        text=list(labels.values()),
-        textfont={"color": style.REMARK, "size": 12},
-    )
+    upright = {"type": "line", "y0": 0, "y1": 0.93, "yref": "paper", "line": line, "layer": "below"}
+    figure.update_layout(shapes=[upright | {"x0": x - 0.5, "x1": x - 0.5} for x in labels])
+    texts = [(x - 0.5, -0.78, label) for x, label in labels.items()]
+    style.add_texts(figure, texts, textfont={"color": style.REMARK, "size": 12})
 
 
 def _draw_steps(figure: Figure, steps: Placed) -> None:
@@ -153,17 +134,11 @@ def _draw_steps(figure: Figure, steps: Placed) -> None:
         marker={"symbol": "square", "size": 10, "color": style.INK},
         hovertext=[_describe_step(step) for _, step in steps],
     )
-    names = [re.sub("(?<=[a-z])(?=[A-Z])", "<br>", step["state"] or "removed") for _, step in steps]
-    style.add_trace(
-        figure,
-        None,
-        x=[x for x, _ in steps],
-        y=[-0.15] * len(steps),
-        mode="text",
-        text=names,
-        textposition="top center",
-        textfont_size=10,
-    )
+    names = [
+        (x, -0.15, re.sub("(?<=[a-z])(?=[A-Z])", "<br>", step["state"] or "removed"))
+        for x, step in steps
+    ]
+    style.add_texts(figure, names, textposition="top center", textfont_size=10)
     _add_captions(figure, 0, [(x, f"e{row['producer_epoch']}") for x, row in steps if row["state"]])
 
 
@@ -178,15 +153,7 @@ def _describe_step(step: Row) -> str:
 
 
 def _add_captions(figure: Figure, y: int, captions: Sequence[tuple[float, str]]) -> None:
-    style.add_trace(
-        figure,
-        None,
-        x=[x for x, _ in captions],
-        y=[y + 0.25] * len(captions),
-        mode="text",
-        text=[text for _, text in captions],
-        textfont_size=10,
-    )
+    style.add_texts(figure, [(x, y + 0.25, text) for x, text in captions], textfont_size=10)
 
 
 def _draw_runs(figure: Figure, y: int, placed: Placed, end: int, marks: Sequence[Mark]) -> None:
