@@ -321,15 +321,8 @@ def fetch_jar(group: str, name: str, version: str, folder: Path, log: Path) -> P
     jar = folder / "jars" / f"{name}-{version}.jar"
     if not jar.is_file():
         command = build_ivy_command(folder / "ivy", CONF / "ivysettings.xml")
-        command += [
-            "-notransitive",
-            "-dependency",
-            group,
-            name,
-            version,
-            "-confs",
-            "default,master",
-        ]
+        command += ["-notransitive", "-dependency", group, name, version]
+        command += ["-confs", "default,master"]
         command += ["-retrieve", str(jar.with_name("[artifact]-[revision].[ext]"))]
         _run("Ivy", command, log)
     if not jar.is_file():
@@ -391,9 +384,7 @@ def _run(what: str, command: list[str], log: Path) -> None:
         start = sink.tell()
         code = subprocess.run(command, cwd=ROOT, stdout=sink, stderr=sink, check=False).returncode
     if code != 0:
-        with log.open("rb") as log_file:
-            log_file.seek(start)
-            lines = log_file.read().decode("utf-8", "replace").strip().splitlines()
+        lines = log.read_bytes()[start:].decode("utf-8", "replace").strip().splitlines()
         reason = lines[-1] if lines else f"exit code {code}"
         raise AuditError(f"set-up failed in {what}: {reason} (details: {log})")
 
