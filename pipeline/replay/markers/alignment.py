@@ -79,6 +79,7 @@ class Alignment:
 
     Attributes:
         matches: For each marker, the row of its transaction, or -1.
+        is_first: The marker is the first one of its transaction.
         is_named: The marker's epoch names its transaction.
         originals: See `find_originals`.
         is_repeat: The marker only repeats its original, whose match it shares.
@@ -140,6 +141,8 @@ class Alignment:
         self.may_be_shifted &= (self.matches < 0) & ~self.is_repeat
         self.is_named &= self.matches >= 0
         self.first_marker, self.marker_count = self._count_markers()
+        self.is_first = np.zeros(count, np.bool_)
+        self.is_first[self.first_marker[self.first_marker >= 0]] = True
 
     def find_unexplained(self, among: Mask) -> Longs:
         """Returns the markers that match no transaction, and that no ambiguity, clock or repeat explains."""

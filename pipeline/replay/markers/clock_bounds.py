@@ -89,8 +89,7 @@ class ClockBounds:
         is_off = alignment.is_named & (np.abs(ahead_ms) > alignment.skew_ms) & (ahead_ms != NONE)
         if not is_off.any():
             return differences_ms
-        is_first = np.isin(np.arange(len(is_off)), alignment.first_marker)
-        off = np.flatnonzero(is_off & is_first & ~self._find_bounded(alignment.skew_ms))
+        off = np.flatnonzero(is_off & alignment.is_first & ~self._find_bounded(alignment.skew_ms))
         for group in group_row_numbers(*(key[off] for key in alignment.markers.get_clocks())):
             differences_ms[off[group]] = min(ahead_ms[off[group]].tolist(), key=abs)
         return differences_ms

@@ -17,12 +17,13 @@ way, or an earlier transaction may have taken it. So the count tells missing mar
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 import numpy as np
 
+from pipeline.model.grouping import group_values
 from pipeline.replay.columns import Longs, Mask, group_row_numbers, is_one_of
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.markers.alignment import Alignment
@@ -97,8 +98,8 @@ def _find_questioned(partition: PartitionHistory) -> Mask:
         partition.statuses[is_questioned], (MarkerStatus.AMBIGUOUS, MarkerStatus.IN_FLIGHT)
     )
     # Order alone can match a transaction to a repeat of the marker before it.
-    ends_nothing = partition.txns.first_offset[partition.txn_of_marker] == NONE
-    empty_ms = take_or_none(np.where(ends_nothing, partition.markers.ms, NONE), first_marker)
+    marker_ms = np.where(partition.ends_nothing, partition.markers.ms, NONE)
+    empty_ms = take_or_none(marker_ms, first_marker)
     is_early = (empty_ms != NONE) & (empty_ms < expected.prepare_ms - skew_ms)
     is_questioned |= is_early & (expected.transaction_version != 2)
     # A whole log has the markers of its first moments too.
@@ -216,9 +217,8 @@ class _ProducerCount(NamedTuple):
 def assign_markers(alignment: Alignment, markers: Longs, due: Longs, *, has_clock: bool) -> Longs:
     """Returns the first marker that is left for each transaction, or -1. A clock counts only beyond the skew."""
     expected = alignment.expected
-    positions = defaultdict(list)
-    for position, key in enumerate(zip(*alignment.markers.get_keys(markers))):
-        positions[key].append(position)
+    keys = zip(*alignment.markers.get_keys(markers))
+    positions = group_values((key, position) for position, key in enumerate(keys))
     # A clock can be set back, so each marker counts with the most favourable time of its neighbours.
     ms = alignment.markers.ms[markers]
     latest_ms = np.maximum.accumulate(ms).tolist()

@@ -207,16 +207,13 @@ def _find_odd_markers(partition: PartitionHistory) -> Mask:
 def _describe_markers(partition: PartitionHistory, is_odd: Mask) -> _Side:
     """A marker that ends no records needs no decision if it may be a repeat, or an operator's."""
     markers, alignment = partition.markers, partition.alignment
-    numbers = np.arange(len(is_odd))
-    is_first = np.isin(numbers, alignment.first_marker)
-    is_needy = partition.txns.first_offset[partition.txn_of_marker] != NONE
-    is_needy |= (alignment.originals < 0) & (markers.type != ABORT)
+    is_needy = ~partition.ends_nothing | ((alignment.originals < 0) & (markers.type != ABORT))
     return _Side(
-        is_matched=is_first,
-        is_faulty=is_odd & (is_needy | is_first),
-        is_checked=partition.is_evidence | is_first | alignment.is_ambiguous,
+        is_matched=alignment.is_first,
+        is_faulty=is_odd & (is_needy | alignment.is_first),
+        is_checked=partition.is_evidence | alignment.is_first | alignment.is_ambiguous,
         is_needy=is_needy,
-        keys=np.column_stack(markers.get_keys(numbers)),
+        keys=np.column_stack(markers.get_keys(np.arange(len(is_odd)))),
     )
 
 

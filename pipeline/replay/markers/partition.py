@@ -87,6 +87,7 @@ class PartitionHistory:
 
     Attributes:
         txn_of_marker: For each marker, the row of the partition transaction that it ends.
+        ends_nothing: For each marker, whether that partition transaction has no records.
         coverage: How far the partition was read.
         tolerances: The configured ones. The skew is larger if markers of version 2 show that the clocks differ by more.
         clocks: Which clocks are shown to agree within that skew.
@@ -121,6 +122,7 @@ class PartitionHistory:
             self.tolerances = self.tolerances._replace(copy_started_ms=None)
         ended = np.flatnonzero(txns.marker_offset != NONE)
         self.txn_of_marker = order = ended[np.argsort(txns.marker_offset[ended], kind="stable")]
+        self.ends_nothing: Mask = txns.first_offset[order] == NONE
         self.markers = Markers(
             offset=txns.marker_offset[order],
             ms=txns.marker_ms[order],
@@ -221,7 +223,7 @@ class PartitionHistory:
             skew_ms,
             is_evidence=self.is_evidence,
             may_precede=may_precede,
-            ends_nothing=self.txns.first_offset[self.txn_of_marker] == NONE,
+            ends_nothing=self.ends_nothing,
             is_expected=is_expected,
             history_start_offset=self.coverage.history_start_offset,
             has_one_clock=self.coverage.has_one_clock,
@@ -280,7 +282,7 @@ class PartitionHistory:
         skew_ms = self.tolerances.clock_skew_ms
         first_marker = self.alignment.first_marker
         txn = self.txn_of_marker
-        may_be_repeat = (txns.first_offset[txn] == NONE) & (txn > 0)
+        may_be_repeat = self.ends_nothing & (txn > 0)
         for column in (txns.producer_id, txns.marker_epoch, txns.marker_type):
             may_be_repeat &= column[txn] == column[txn - 1]
         may_be_older = self._find_markers_of_cut_transactions()
@@ -288,9 +290,7 @@ class PartitionHistory:
         is_in_time = (expected.prepare_ms - skew_ms <= ms) & (ms <= expected.end_ms + skew_ms)
         is_marked: Mask = (first_marker >= 0) & (is_in_time | (expected.transaction_version == 2))
 
-        is_counted = (
-            self.alignment.is_ambiguous & self.is_evidence & (txns.first_offset[txn] != NONE)
-        )
+        is_counted = self.alignment.is_ambiguous & self.is_evidence & ~self.ends_nothing
         marker_counts = Counter(zip(*markers.get_keys(np.flatnonzero(is_counted & ~may_be_older))))
         doubtful = self._unmarked[self.is_doubtful[self._unmarked]]
         keys = list(zip(*expected.get_keys(doubtful)))
@@ -326,8 +326,7 @@ class PartitionHistory:
         is_off: Mask = (markers.ms < prepare_ms - skew_ms) | (markers.ms > end_ms + skew_ms)
         is_off[alignment.find_unexplained(self.is_evidence & (markers.type == COMMIT))] = True
         # A marker that ends nothing may be a late repeat.
-        ends_records = self.txns.first_offset[self.txn_of_marker] != NONE
-        is_off &= ends_records
+        is_off &= ~self.ends_nothing
         is_off |= (alignment.is_untimed & self.is_evidence) | alignment.may_be_shifted
         return is_off
 

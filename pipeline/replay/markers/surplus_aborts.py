@@ -17,11 +17,11 @@ Tests: `tests/replay/test_surplus_aborts.py`.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import defaultdict
 from collections.abc import Iterator
 
 import numpy as np
 
+from pipeline.model.grouping import group_values
 from pipeline.replay.columns import Longs, Mask, group_row_numbers
 from pipeline.replay.log_coverage import NEVER
 from pipeline.replay.markers.alignment import ABORT, COMMIT
@@ -138,7 +138,7 @@ class _ProducerOrder:
         """
         partition, rows = self._partition, self._rows
         markers, expected = partition.markers, partition.expected
-        own = self._own[partition.txns.first_offset[partition.txn_of_marker[self._own]] != NONE]
+        own = self._own[~partition.ends_nothing[self._own]]
         if self._coordinator.frontier_ms != NEVER:
             # However late a marker is, it precedes the decision of the next transaction.
             known_ms = expected.prepare_ms[rows]
@@ -148,9 +148,8 @@ class _ProducerOrder:
         limits = np.append(offsets[served], OPEN_END)[earliest_markers.searchsorted(own, "right")]
         ends = offsets[rows].searchsorted(limits).tolist()
         ended_ms = np.maximum.accumulate(expected.end_ms[rows]).tolist()
-        positions = defaultdict(list)
-        for position, key in enumerate(zip(*expected.get_keys(rows))):
-            positions[key].append(position)
+        keys = zip(*expected.get_keys(rows))
+        positions = group_values((key, position) for position, key in enumerate(keys))
         next_free = 0
         for marker, key, end in zip(own.tolist(), zip(*markers.get_keys(own)), ends, strict=True):
             start = next_free

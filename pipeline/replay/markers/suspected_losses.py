@@ -106,7 +106,7 @@ def _describe_markers(partition: PartitionHistory, own: Longs) -> list[_Event]:
     """A marker needs no decision if it has one, may be a repeat, or may lie outside the coordinator's log."""
     alignment = partition.alignment
     skew_ms = partition.tolerances.clock_skew_ms
-    ends_records = partition.txns.first_offset[partition.txn_of_marker[own]] != NONE
+    ends_records = ~partition.ends_nothing[own]
     needs_decision = (alignment.matches[own] < 0) & (ends_records | (alignment.originals[own] < 0))
     needs_decision &= partition.is_evidence[own] & ~partition.is_off_clock[own]
     keys = zip(*partition.markers.get_keys(own))

@@ -297,14 +297,14 @@ class _TxnJudge:
         alignment = self._partition.alignment
         alignments = self._alignments
         is_matched = self._matches >= 0
-        is_first = np.zeros(len(alignments), np.bool_)
-        is_first[alignment.first_marker[alignment.first_marker >= 0]] = True
         has_other_clock = alignment.is_untimed & self._partition.is_evidence & ~alignment.is_named
-        alignments[is_first] = MarkerAlignment.ALIGNED
+        alignments[alignment.is_first] = MarkerAlignment.ALIGNED
         alignments[alignment.is_ambiguous] = MarkerAlignment.AMBIGUOUS
         alignments[has_other_clock] = MarkerAlignment.OTHER_CLOCK
-        alignments[(is_matched & ~is_first) | alignment.is_repeat] = MarkerAlignment.RESENT
-        self._compare_with_decisions(np.flatnonzero(is_first))
+        alignments[(is_matched & ~alignment.is_first) | alignment.is_repeat] = (
+            MarkerAlignment.RESENT
+        )
+        self._compare_with_decisions(np.flatnonzero(alignment.is_first))
         is_classified = is_matched | alignment.is_ambiguous | has_other_clock | alignment.is_repeat
         for marker in np.flatnonzero(~is_classified):
             alignments[marker] = self._classify_unmatched(int(marker))
@@ -328,8 +328,7 @@ class _TxnJudge:
         # An earlier marker may have been cut away, unless the history covers the time of the decision.
         is_late &= expected.prepare_ms[rows] - alignment.skew_ms > partition.whole_from_ms
         # An operator who aborts the records of a lost ABORT writes just the marker that was missing.
-        is_repair = is_late & (marker_type == ABORT)
-        is_repair &= partition.txns.first_offset[partition.txn_of_marker[first_markers]] != NONE
+        is_repair = is_late & (marker_type == ABORT) & ~partition.ends_nothing[first_markers]
         late_ms = markers.ms[first_markers] - expected.end_ms[rows]
         is_by_hand = is_repair & (late_ms > partition.tolerances.patience_ms)
         is_by_hand &= partition.clocks.is_bounded[first_markers]
@@ -378,7 +377,7 @@ class _TxnJudge:
             producer_epoch=to_optional(producer_epoch),
             coordinator_time=coordinator_time,
             is_below_history=markers.offset[marker] < partition.coverage.history_start_offset,
-            has_data=partition.txns.first_offset[txn] != NONE,
+            has_data=not partition.ends_nothing[marker],
             before_ms=to_optional(partition.before_ms[txn]),
             whole_from_ms=partition.whole_from_ms,
             transactions=self._list_transactions(rows),
