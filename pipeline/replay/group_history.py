@@ -144,6 +144,11 @@ class _Position:
         if incident:
             self.unresolved[incident.kind] = incident
 
+    def keep_past(self, kind: str, incidents: list[Incident]) -> None:
+        """Takes all ended incidents of a kind, and keeps the newest."""
+        limit = KEPT_RESETS if kind == IncidentKind.RESET else KEPT_INCIDENTS
+        self.past[kind] = incidents[-limit:]
+
 
 @dataclass(slots=True)
 class _Member:
@@ -373,13 +378,12 @@ class HistoryReplay:
     def list_incidents(self, group: GroupHistory, *, has_last_commits: bool) -> Iterator[Incident]:
         """Yields the incidents of a group. Without `has_last_commits`, a missing commit means nothing."""
         is_committing = has_last_commits and _has_commits(group)
-        for positions in group.positions.values():
-            for position in positions.values():
-                past = (incident for own in position.past.values() for incident in own)
-                for incident in (*past, *_list_unresolved(group, position)):
-                    is_known = incident.offset is not None or is_committing
-                    if is_known and self._may_matter(incident):
-                        yield incident._replace(group_protocol=group.protocol)
+        for position in list_positions(group):
+            past = (incident for own in position.past.values() for incident in own)
+            for incident in (*past, *_list_unresolved(group, position)):
+                is_known = incident.offset is not None or is_committing
+                if is_known and self._may_matter(incident):
+                    yield incident._replace(group_protocol=group.protocol)
         returns = [row for row in list_removals(group) if row.next_offset is not None]
         halts = filter(self._may_matter, self._list_halts(group)) if is_committing else ()
         for incident in (*returns, *halts):
@@ -387,12 +391,7 @@ class HistoryReplay:
 
     def _list_halts(self, group: GroupHistory) -> Iterator[Incident]:
         """Yields the owned partitions of a group that has moved no offset for some time."""
-        positions = [
-            position
-            for of_topic in group.positions.values()
-            for position in of_topic.values()
-            if position.offset is not None
-        ]
+        positions = [position for position in list_positions(group) if position.offset is not None]
         moved_ms = max(position.since_ms for position in positions)
         for position in positions:
             turn = position.turn
@@ -433,8 +432,12 @@ def _get_position(
 
 
 def _has_commits(group: GroupHistory) -> bool:
-    positions = (position for own in group.positions.values() for position in own.values())
-    return any(position.offset is not None for position in positions)
+    return any(position.offset is not None for position in list_positions(group))
+
+
+def list_positions(group: GroupHistory) -> Iterator[_Position]:
+    for of_topic in group.positions.values():
+        yield from of_topic.values()
 
 
 def list_removals(group: GroupHistory) -> Iterator[Incident]:
@@ -510,9 +513,8 @@ def _note_advance(group: GroupHistory, position: _Position, offset: int, time_ms
 
 def _resolve(position: _Position, offset: int, time_ms: int) -> None:
     for kind, incident in position.unresolved.items():
-        past = position.past.setdefault(kind, [])
-        past.append(incident._replace(next_offset=offset, next_ms=time_ms))
-        del past[: -(KEPT_RESETS if kind == IncidentKind.RESET else KEPT_INCIDENTS)]
+        ended = incident._replace(next_offset=offset, next_ms=time_ms)
+        position.keep_past(kind, [*position.past.get(kind, ()), ended])
     position.unresolved.clear()
 
 

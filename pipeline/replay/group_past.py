@@ -14,11 +14,12 @@ from pipeline.replay.group_history import (
     GroupHistory,
     Incident,
     Period,
+    list_positions,
     list_removals,
     note_pause,
     note_return,
 )
-from schemas.groups import KEPT_INCIDENTS, KEPT_PERIODS, KEPT_RESETS, IncidentKind
+from schemas.groups import KEPT_INCIDENTS, KEPT_PERIODS, IncidentKind
 
 
 def add_past(groups: dict[str, GroupHistory], earlier_groups: Iterable[GroupHistory]) -> None:
@@ -26,31 +27,38 @@ def add_past(groups: dict[str, GroupHistory], earlier_groups: Iterable[GroupHist
     for earlier in earlier_groups:
         group = groups.setdefault(earlier.group_id, GroupHistory(earlier.group_id, is_deleted=True))
         _add_periods(group, earlier)
-        _add_incidents(group, earlier)
-        _add_pace(group, earlier)
+        _add_advances(group, earlier)
+        _add_to_positions(group, earlier)
         _add_removals(group, earlier)
         if group.is_deleted and not group.removals:
             del groups[group.group_id]
 
 
-def _add_pace(group: GroupHistory, earlier: GroupHistory) -> None:
+def _add_advances(group: GroupHistory, earlier: GroupHistory) -> None:
     """Of a group that stands still, the cleaner leaves nothing that shows how it used to move."""
-    for topic, positions in group.positions.items():
+    for topic in group.positions:
         advances = {*earlier.advances.get(topic, ()), *group.advances.get(topic, ())}
         in_order = sorted(advances, key=lambda advance: (advance.time_ms, advance))
         group.advances[topic] = in_order[-KEPT_ADVANCES:]
-        for partition, position in positions.items():
-            before = earlier.positions.get(topic, {}).get(partition)
-            if before is None or (position.offset or 0) < (before.offset or 0):
-                continue
-            if position.offset is not None and position.offset == before.offset:
-                position.since_ms = min(position.since_ms, before.since_ms)
-            if before.pause_count > position.pause_count:
-                position.pause_count = before.pause_count
-                position.pause_total_ms = before.pause_total_ms
-            for pause in before.pauses:
-                if pause not in position.pauses:
-                    note_pause(position, pause)
+
+
+def _add_to_positions(group: GroupHistory, earlier: GroupHistory) -> None:
+    """Gives each position its earlier incidents and pauses."""
+    for position in list_positions(group):
+        before = earlier.positions.get(position.topic, {}).get(position.partition)
+        # After a lower offset, the topic may be another one of the same name.
+        if before is None or (position.offset or 0) < (before.offset or 0):
+            continue
+        for kind, incidents in before.past.items():
+            position.keep_past(kind, _join_incidents(incidents, position.past.get(kind, [])))
+        if position.offset is not None and position.offset == before.offset:
+            position.since_ms = min(position.since_ms, before.since_ms)
+        if before.pause_count > position.pause_count:
+            position.pause_count = before.pause_count
+            position.pause_total_ms = before.pause_total_ms
+        for pause in before.pauses:
+            if pause not in position.pauses:
+                note_pause(position, pause)
 
 
 def _add_removals(group: GroupHistory, earlier: GroupHistory) -> None:
@@ -61,15 +69,12 @@ def _add_removals(group: GroupHistory, earlier: GroupHistory) -> None:
             removals.append(removal)
             removals.sort(key=lambda incident: incident.record_offset)
             del removals[:-KEPT_INCIDENTS]
-    for positions in group.positions.values():
-        for position in positions.values():
-            if position.offset is not None:
-                is_by_client = position.is_transactional or bool(
-                    position.committer or position.turn
-                )
-                note_return(
-                    group, position, position.offset, position.since_ms, is_by_client=is_by_client
-                )
+    for position in list_positions(group):
+        if position.offset is not None:
+            is_by_client = position.is_transactional or bool(position.committer or position.turn)
+            note_return(
+                group, position, position.offset, position.since_ms, is_by_client=is_by_client
+            )
 
 
 def _list_unseen_removals(group: GroupHistory, earlier: GroupHistory) -> Iterator[Incident]:
@@ -93,11 +98,10 @@ def _add_periods(group: GroupHistory, earlier: GroupHistory) -> None:
         replace(period, number=number) for number, period in enumerate(periods, first_number)
     ]
     group.periods = numbered[-KEPT_PERIODS:]
-    for positions in group.positions.values():
-        for position in positions.values():
-            if position.period:
-                is_in_last = position.period == last_number
-                position.period = numbered[-1].number - (0 if is_in_last else 1)
+    for position in list_positions(group):
+        if position.period:
+            is_in_last = position.period == last_number
+            position.period = numbered[-1].number - (0 if is_in_last else 1)
 
 
 def _join_periods(earlier: list[Period], read: list[Period]) -> list[Period]:
@@ -121,20 +125,6 @@ def _join_periods(earlier: list[Period], read: list[Period]) -> list[Period]:
 
 def _ends_after(period: Period, time_ms: int) -> bool:
     return period.end_ms is None or period.end_ms > time_ms
-
-
-def _add_incidents(group: GroupHistory, earlier: GroupHistory) -> None:
-    for topic, positions in group.positions.items():
-        for partition, position in positions.items():
-            before = earlier.positions.get(topic, {}).get(partition)
-            # After a lower offset, the topic may be another one of the same name.
-            if before is None or (position.offset or 0) < (before.offset or 0):
-                continue
-            for kind, incidents in before.past.items():
-                limit = KEPT_RESETS if kind == IncidentKind.RESET else KEPT_INCIDENTS
-                position.past[kind] = _join_incidents(incidents, position.past.get(kind, []))[
-                    -limit:
-                ]
 
 
 def _join_incidents(earlier: list[Incident], read: list[Incident]) -> list[Incident]:
