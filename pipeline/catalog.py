@@ -53,16 +53,15 @@ def open_tables(spark: SparkSession, output: str, run_id: str | None = None) -> 
         UsageError: The output or the run does not exist. Empty views would look like a clean result.
     """
     chosen = register_views(spark, output, run_id)
-    if lost := _list_lost(RunTables(output, chosen) if chosen else None):
-        names = ", ".join(table.view_name for table in lost)
+    if chosen is None:
+        return None
+    tables = RunTables(output, chosen)
+    if lost := [table.view_name for table in DOCUMENTED.values() if tables.find_loss(table)]:
+        names = ", ".join(lost)
         warnings.warn(
             f"The output has lost tables, so these views do not exist: {names}", stacklevel=2
         )
     return chosen
-
-
-def _list_lost(tables: RunTables | None) -> list[Declaration]:
-    return [table for table in DOCUMENTED.values() if tables and tables.find_loss(table)]
 
 
 def has_views(spark: SparkSession, output: str, run_id: str) -> bool:

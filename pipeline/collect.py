@@ -269,13 +269,13 @@ class _Cursor:
     def read_field(self, width: int = 2) -> bytes:
         """Returns a string, or with a width of 4 a byte array, together with its size."""
         start = self.at
-        self.take(max(self.read_size(width), 0))
+        self.read_content(width)
         return self.data[start : self.at]
 
-    def blank_field(self, width: int = 2) -> bytes:
-        """Skips a string or byte array, and returns an empty one."""
-        self.read_field(width)
-        return b"\1" if self.is_flexible else bytes(width)
+    def blank_field(self) -> bytes:
+        """Skips a string, and returns an empty one."""
+        self.read_field()
+        return self.encode_field(b"")
 
     def read_content(self, width: int = 2) -> bytes:
         """Returns a string or byte array without its size. Null counts as empty."""
@@ -673,7 +673,7 @@ def _build_legacy_header(entry: bytes) -> bytes:
     offsets = [last_offset]
     if attributes & _CODEC:
         message.read_field(4)
-        inner = _Cursor(_decompress(attributes & _CODEC, message.read_field(4)[4:]))
+        inner = _Cursor(_decompress(attributes & _CODEC, message.read_content(4)))
         offsets = []
         while inner.has_more() or not offsets:
             offsets.append(inner.read_int(8))
@@ -1494,14 +1494,11 @@ def _order_partition_files(names: Sequence[str]) -> list[str]:
 
 def _is_broker_running(log_dir: Path) -> bool:
     """Whether a broker holds the directory's lock. If not, the files may be far older than their collection."""
-    try:
-        with open(log_dir / ".lock", "rb") as lock:
-            try:
-                os.lockf(lock.fileno(), os.F_TEST, 0)  # This only asks; it takes no lock.
-            except (BlockingIOError, PermissionError):
-                return True
-    except OSError:
-        return False
+    with suppress(OSError), open(log_dir / ".lock", "rb") as lock:
+        try:
+            os.lockf(lock.fileno(), os.F_TEST, 0)  # This only asks; it takes no lock.
+        except (BlockingIOError, PermissionError):
+            return True
     return False
 
 

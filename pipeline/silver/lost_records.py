@@ -8,9 +8,7 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
-from pipeline.replay.next_marker import (
-    format_next_marker,
-)
+from pipeline.replay.next_marker import format_next_marker
 from pipeline.silver.truncations import Divergence, LostRange
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 

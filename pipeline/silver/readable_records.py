@@ -19,13 +19,10 @@ from typing import NamedTuple
 
 from pipeline.model.query import Query, Span
 from pipeline.replay.log_coverage import ALWAYS
-from pipeline.replay.next_marker import (
-    format_next_marker,
-)
+from pipeline.replay.next_marker import format_next_marker
 from pipeline.silver.facts import Facts
+from pipeline.wire.batch import LOG_APPEND_TIME
 from schemas.codes import ControlType
-
-_LOG_APPEND_TIME = 1
 
 
 class Offsets(NamedTuple):
@@ -88,7 +85,7 @@ _WITH_WAIT = f"""
 _READABLE_BATCH = f"""
     SELECT *, greatest(base_offset, first_offset) AS offset,
         greatest(if(is_transactional, NULL, max_timestamp_ms), awaited_ms, 0) AS ms,
-        (awaited_offset > base_offset OR timestamp_type = {_LOG_APPEND_TIME}) IS TRUE AS is_broker_time
+        (awaited_offset > base_offset OR timestamp_type = {LOG_APPEND_TIME}) IS TRUE AS is_broker_time
     FROM {{with_wait}}
     WHERE coalesce(awaited_ms, 0) < {ALWAYS}
         AND (is_transactional IS NOT TRUE OR marker.type = {ControlType.COMMIT:d})"""

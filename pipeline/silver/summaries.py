@@ -125,7 +125,7 @@ def _number_values(values: Values) -> Longs:
 
 def _find_highest(values: Longs, kinds: Longs) -> Longs:
     """Returns for each kind the number of a row that has its highest value."""
-    highest = np.full(kinds.max(initial=-1) + 1, np.iinfo(np.int64).min)
+    highest = np.full(kinds.max(initial=-1) + 1, LOW)
     np.maximum.at(highest, kinds, values)
     candidates = np.flatnonzero(values == highest[kinds])
     chosen = np.zeros(len(highest), np.int64)

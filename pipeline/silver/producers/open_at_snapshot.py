@@ -13,7 +13,6 @@ Tests: `tests/detect/test_old_and_torn.py`, `tests/detect/test_open_transactions
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -49,14 +48,14 @@ def read_producer_states(facts: Facts) -> dict[Key, ProducerState]:
     All replicas count, because one that was created after the cut does not know the transaction.
     """
     replayed = {
-        (replica.copy, replica.topic, replica.partition): replica
+        replica.key: replica
         for replica in facts.replicas
         if replica.is_replayed and replica.history_start_offset
     }
     logs = {
         peer.replica_id: log
         for peer in facts.replicas
-        if (log := replayed.get((peer.copy, peer.topic, peer.partition)))
+        if (log := replayed.get(peer.key))
         and (peer.topic_id, peer.max_leader_epoch) == (log.topic_id, log.max_leader_epoch)
     }
     unreadable = {row.file for row in facts.unreadable}
@@ -69,11 +68,11 @@ def read_producer_states(facts: Facts) -> dict[Key, ProducerState]:
     wanted = ((key, offset, logs[key].history_start_offset) for key, offset in newest.items())
     rows = facts.select(_OPEN_BELOW_HISTORY, snapshots=wanted)
     entries = group_values((row.replica_id, row.entry) for row in rows)
-    snapshots = defaultdict(list)
-    for replica_id, offset in newest.items():
-        log = logs[replica_id]
-        snapshots[log.copy, log.topic, log.partition].append((offset, entries[replica_id]))
-    return {key: _merge_replicas(sorted(found)) for key, found in snapshots.items()}
+    snapshots = group_values(
+        (logs[replica_id].key, (offset, entries[replica_id]))
+        for replica_id, offset in newest.items()
+    )
+    return {key: _merge_replicas(sorted(of_replicas)) for key, of_replicas in snapshots.items()}
 
 
 def _merge_replicas(snapshots: list[tuple[int, list[SnapshotEntry]]]) -> ProducerState:

@@ -115,22 +115,18 @@ class _Producer:
             log = CoordinatorLog(0, 0, None, history.frontier_offset, is_complete=False)
             for transactional_id, records in history.records.items():
                 if any(record.producer_id == producer_id for record in records):
-                    self._replay(
-                        producer_id, transactional_id, IdReplay(transactional_id, log), records
-                    )
+                    self._replay(producer_id, IdReplay(transactional_id, log), records)
 
-    def _replay(
-        self, producer_id: int, transactional_id: str, replay: IdReplay, records: list[TxnRecord]
-    ) -> None:
+    def _replay(self, producer_id: int, replay: IdReplay, records: list[TxnRecord]) -> None:
         """Replays the records of one transactional id, and notes the producer's transactions and its owner."""
         settled = replay.replay(records)[1]
         last, owners = replay.finish()
         for txn in settled + last:
             for name in txn.partitions if txn.producer_id == producer_id else ():
-                self.transactions[name].append((transactional_id, txn))
+                self.transactions[name].append((replay.transactional_id, txn))
         for owner in owners:
             if owner.producer_id == producer_id and not (self.owner and self.owner[1].is_current):
-                self.owner = transactional_id, owner
+                self.owner = replay.transactional_id, owner
 
 
 class _HangReplay:
