@@ -19,7 +19,6 @@ from pipeline.model.attempts import retry
 from pipeline.publishing.rows import PRESENT, Publication, Row
 from pipeline.publishing.target import TargetTable, format_ddl, open_tables
 from pipeline.settings.values import quote_name
-from pipeline.spark import session
 from pipeline.spark_compat import create_frame
 from pipeline.storage.arrow import parse_ddl
 from pipeline.storage.tables.job_names import name_subject
@@ -112,27 +111,11 @@ class _ClusterRows:
             absent.withColumn("is_deleted", F.lit(not if_absent))
         )
         with name_subject(f"merging into {table.name}"):
-            if changes.isEmpty():
-                return
-            if session.is_connect(self._target.spark):
-                self._merge_with_sql(changes)
-            else:
-                self._merge_with_api(changes)
+            if not changes.isEmpty():
+                self._commit(changes)
 
-    def _merge_with_api(self, changes: DataFrame) -> None:
-        is_same_row = (F.col("old.cluster_id") == self._cluster_id) & _are_equal(self._table.key)
-        (
-            self._target.open_delta()
-            .alias("old")
-            .merge(changes.alias("new"), is_same_row)
-            .whenMatchedDelete("new.is_deleted")
-            .whenMatchedUpdate(set={name: F.col(f"new.{name}") for name in self._updated_names})
-            .whenNotMatchedInsert(values={name: F.col(f"new.{name}") for name in self._names})
-            .execute()
-        )
-
-    def _merge_with_sql(self, changes: DataFrame) -> None:
-        """Does the same on a server of Spark Connect, which may lack the plugin for Delta's API."""
+    def _commit(self, changes: DataFrame) -> None:
+        """Uses SQL, because a server of Spark Connect may lack the plugin for Delta's API."""
         spark = self._target.spark
         # In hexadecimal, the id stays text whatever the session's settings for escapes and variables are.
         cluster_hex = self._cluster_id.encode().hex()

@@ -47,12 +47,6 @@ class TargetTable(NamedTuple):
     def read(self) -> DataFrame:
         return self.spark.table(self.sql_name)
 
-    def open_delta(self) -> DeltaTable:
-        """With Spark Connect, this needs a plugin on the server."""
-        if self.path:
-            return DeltaTable.forPath(self.spark, self.path)
-        return DeltaTable.forName(self.spark, self.sql_name)
-
     def exists(self) -> bool:
         """A folder with other files is no table. Delta refuses to create one there."""
         if not self.path:
