@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -12,19 +13,14 @@ from pyspark.sql import DataFrame, SparkSession
 from pipeline.applications.records.events import choose_decoder
 from pipeline.applications.records.formats import Decoder
 from pipeline.applications.records.identity import Identities
-from pipeline.bronze.ingest.shares import (
-    count_cores,
-    pack_shares,
-    pickle_share,
-    unpack_shares,
-    unpickle_share,
-)
+from pipeline.bronze.ingest.shares import count_cores, pack_shares, unpack_shares
 from pipeline.bronze.ingest.tasks import SHARES_PER_CORE
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.text import sanitise
 from pipeline.repair.sources import ReadLog
 from pipeline.replay.columns import Mask
 from pipeline.replay.next_marker import OPEN, BatchHeaders, OutcomeTracker
+from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import workers
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.record import decode_records
@@ -117,14 +113,8 @@ def search_logs(
         return []
     share_count = max(count_cores(spark) * SHARES_PER_CORE, sum(offset_counts) // _OFFSETS_PER_TASK)
     balanced = workers.balance(logs, offset_counts, share_count)
-    shares = pack_shares(spark, [(own_logs, wanted) for own_logs in balanced])
-    rows = shares.mapInArrow(_search_shares, "packed binary").collect()
-    return sorted((unpickle_share(row.packed) for row in rows), key=lambda log: log[:2])
-
-
-def _search_shares(packed: Any) -> Iterator[pa.RecordBatch]:
-    for logs, wanted in unpack_shares(packed):
-        yield pa.record_batch({"packed": [pickle_share(search_log(log, wanted)) for log in logs]})
+    results = SparkTasks(spark).map(lambda own: [search_log(log, wanted) for log in own], balanced)
+    return sorted(chain.from_iterable(results), key=lambda log: log[:2])
 
 
 def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
