@@ -29,7 +29,7 @@ from pipeline.model.credentials import redact
 from pipeline.model.earlier_formats import may_have_selection
 from pipeline.model.errors import AuditError, LostTable, UsageError
 from pipeline.model.escaping import quote_words
-from pipeline.model.finding import Coordinates, Finding
+from pipeline.model.finding import MIN_ID_LENGTH, Coordinates, Finding, match_id
 from pipeline.model.installation import get_launcher
 from pipeline.model.summary import PartialSummary, Summary, parse_summary
 from pipeline.model.text import format_count, sanitise
@@ -59,7 +59,6 @@ from schemas import bronze, gold
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import OFFSETS_TOPIC
 
-MIN_ID_LENGTH = 6
 EVENTS, LANES = 200, 50
 """The limits of a finding's timeline. A lane is a partition, a transactional id or a group."""
 CONTEXT_EVENTS = 12
@@ -348,7 +347,7 @@ def _list_runs(output: str) -> list[StoredRun]:
 
 def _show_by_id(prefix: str, stored: StoredRun) -> bool:
     _, findings = stored.read_results()
-    matches = [finding for finding in findings if finding.finding_id.startswith(prefix.lower())]
+    matches = match_id(findings, prefix)
     if len(matches) > 1:
         ids = ", ".join(finding.finding_id[:12] for finding in matches[:5])
         raise UsageError(f"{len(matches)} findings begin with {prefix}: {ids}")

@@ -21,7 +21,7 @@ from pipeline.applications.detectors.delivery import CODE, STALLED
 from pipeline.applications.records.identity import format_row
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.errors import AuditError, UsageError
-from pipeline.model.finding import PROVEN, Finding
+from pipeline.model.finding import MIN_ID_LENGTH, PROVEN, Finding, match_id
 from pipeline.model.manual import cite_page
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_count, sanitise
@@ -203,11 +203,10 @@ def _print_record_ids(
 
 
 def _find_finding(findings: Sequence[Finding], prefix: str) -> Finding:
-    matches = [finding for finding in findings if finding.finding_id.startswith(prefix.lower())]
-    if len(matches) != 1 or len(prefix) < show.MIN_ID_LENGTH:
+    if len(matches := match_id(findings, prefix)) != 1:
         raise UsageError(
             f"{sanitise(prefix)!r} does not identify one finding of the run. Give at least the first "
-            f"{show.MIN_ID_LENGTH} characters of an id that show lists."
+            f"{MIN_ID_LENGTH} characters of an id that show lists."
         )
     return matches[0]
 

@@ -41,7 +41,7 @@ from pipeline.bronze.inputs.remote import is_remote
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.address import parse_address
 from pipeline.model.errors import UsageError
-from pipeline.model.finding import Finding
+from pipeline.model.finding import MIN_ID_LENGTH, Finding, match_id
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.model.verdict import AuditScope, Verdict
 from pipeline.repair.stored_run import AuditedSource, find_source, keep_readable
@@ -453,13 +453,11 @@ class Run(AuditedLogs):
             yield source, frame_session
 
     def _get_finding(self, prefix: str) -> Finding:
-        findings = self._read_all_findings()
         prefix = str(prefix)
-        matches = [finding for finding in findings if finding.finding_id.startswith(prefix.lower())]
-        if len(matches) != 1 or len(prefix) < show_job.MIN_ID_LENGTH:
+        if len(matches := match_id(self._read_all_findings(), prefix)) != 1:
             raise UsageError(
                 f"{sanitise(prefix)!r} does not identify one finding of run {self.run_id}. Pass a finding_id of "
-                f"run.findings, or at least its first {show_job.MIN_ID_LENGTH} characters."
+                f"run.findings, or at least its first {MIN_ID_LENGTH} characters."
             )
         return matches[0]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any, NamedTuple, NotRequired, Protocol, TypedDict
@@ -13,6 +13,7 @@ from pipeline.model.assumptions import Assumption, derive_certainty, read_assump
 from pipeline.model.earlier_formats import correct_advice, guess_marks, recover_advice
 from schemas import gold
 
+MIN_ID_LENGTH = 6
 CRITICAL, MAJOR, MINOR, INFO = gold.SEVERITIES
 PROVEN, PROVEN_IF_COMPLETE, CONSISTENT_WITH, SUSPICION = gold.CERTAINTIES
 
@@ -231,6 +232,12 @@ class Finding:
             evidence=tuple(Evidence(**item) for item in row["evidence"] or ()),
             **{name: row[name] for name in _PLAIN_COLUMNS if name in row},
         )
+
+
+def match_id(findings: Iterable[Finding], prefix: str) -> list[Finding]:
+    """Returns the findings whose id begins with what a user has typed, if that is long enough."""
+    is_id = len(prefix) >= MIN_ID_LENGTH
+    return [row for row in findings if is_id and row.finding_id.startswith(prefix.lower())]
 
 
 def format_certainty(certainty: str) -> str:

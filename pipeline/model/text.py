@@ -19,10 +19,10 @@ def format_count(count: int, singular: str, many: str = "") -> str:
     return f"{count:,} {plural(count, singular, many)}"
 
 
-def join_first(items: Sequence[object], count: int) -> str:
-    """Lists the first items and counts the others."""
-    more = f" and {len(items) - count:,} more" if len(items) > count else ""
-    return ", ".join(map(str, items[:count])) + more
+def join_first(items: Sequence[object], count: int, separator: str = ", ", total: int = 0) -> str:
+    """Lists the first items and counts the others. `total` is the full count where `items` holds only the first."""
+    rest = (total or len(items)) - count
+    return separator.join(map(str, items[:count])) + (f" and {rest:,} more" if rest > 0 else "")
 
 
 def format_value(value: object) -> str:

@@ -7,6 +7,7 @@ from itertools import groupby
 from typing import Any, NamedTuple
 
 from pipeline.model.text import format_utc as format_utc
+from pipeline.model.text import join_first
 
 Row = dict[str, Any]
 MAX_NAMED = 3
@@ -23,9 +24,7 @@ class Line(NamedTuple):
 
 
 def join_some(names: Sequence[str], separator: str = ", ", total: int = 0) -> str:
-    """Names the first few and counts the others. `total` is the full count where `names` holds only the first."""
-    rest = (total or len(names)) - MAX_NAMED
-    return separator.join(names[:MAX_NAMED]) + (f" and {rest:,} more" if rest > 0 else "")
+    return join_first(names, MAX_NAMED, separator, total)
 
 
 def shorten(lines: Sequence[str], limit: int, source: str = "findings.jsonl") -> list[str]:

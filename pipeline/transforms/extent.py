@@ -7,7 +7,6 @@ if the logs were read far enough, and if no row was removed or changed since the
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -117,11 +116,5 @@ class FrameQueries(NamedTuple):
         if queries.lacks_rows(query, frozen, has_rows=lambda _: True):
             return iter(())
         tables = {name: queries.TABLES[name] for name in query.table_names}
-        with ExitStack() as stack:
-            views = {
-                name: stack.enter_context(
-                    queries.register_view(self.read(table.summarises or table))
-                )
-                for name, table in tables.items()
-            }
-            return queries.iterate_rows(query, queries.fetch_rows(self.spark, query, views, frozen))
+        frames = {name: self.read(table.summarises or table) for name, table in tables.items()}
+        return queries.select_from_frames(query, self.spark, frames, frozen)

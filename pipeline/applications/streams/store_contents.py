@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import ExitStack
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -250,13 +249,7 @@ class ContentReader:
         self, query: Query[RowT], hashes: DataFrame, replica_ids: Collection[int], **arguments: Any
     ) -> list[RowT]:
         frames = {"hashes": hashes, "partition_txn": self._read_txns(replica_ids)}
-        with ExitStack() as stack:
-            views = {
-                name: stack.enter_context(queries.register_view(frames[name]))
-                for name in query.table_names
-            }
-            rows = queries.fetch_rows(self._run.spark, query, views, arguments)
-        return list(queries.iterate_rows(query, rows))
+        return list(queries.select_from_frames(query, self._run.spark, frames, arguments))
 
     def _hash(
         self, logs: Mapping[int, tuple[Changelog, int]], stores: list[StoreFiles]

@@ -61,8 +61,7 @@ class FlawedLines(NamedTuple):
     numbers: list[int]
 
     def format_numbers(self) -> str:
-        more = self.total - len(self.numbers)
-        return f"(line {', '.join(map(str, self.numbers))}{f' and {more:,} more' if more else ''})"
+        return f"(line {join_first(self.numbers, len(self.numbers), total=self.total)})"
 
 
 def tally_flaws(rows: Iterable[NotRead]) -> list[FlawedLines]:
@@ -206,6 +205,5 @@ def _describe_other_tool(text: bytes, tally: FlawedLines, has_dump: bool) -> Fla
 
 
 def _format_transactions(first: list[str], count: int) -> str:
-    shown = first[:SHOWN_TRANSACTIONS]
-    more = f" and {count - len(shown):,} more" if count > len(shown) else ""
-    return f"It lists {format_count(count, 'open transaction')}: {', '.join(shown)}{more}"
+    named = join_first(first, min(len(first), SHOWN_TRANSACTIONS), total=count)
+    return f"It lists {format_count(count, 'open transaction')}: {named}"

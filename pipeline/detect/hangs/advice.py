@@ -55,7 +55,7 @@ from pipeline.model.advice import (
 )
 from pipeline.model.assumptions import Assumption
 from pipeline.model.installation import LAUNCHER
-from pipeline.model.text import format_value, sanitise
+from pipeline.model.text import format_value, join_first, sanitise
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
 from pipeline.replay.known_defects import advise_upgrade, get_defect
 from pipeline.replay.markers.labels import TxnJudgement
@@ -559,5 +559,4 @@ def _describe_restart(commit: CommittedOffset) -> str:
 
 
 def _list_some(items: Sequence[str]) -> str:
-    more = f" and {len(items) - _COMMITS_NAMED} more" if len(items) > _COMMITS_NAMED else ""
-    return f" ({', '.join(items[:_COMMITS_NAMED])}{more})" if items else ""
+    return f" ({join_first(items, _COMMITS_NAMED)})" if items else ""

@@ -13,7 +13,7 @@ from pipeline.mirror.report import group_texts, texts
 from pipeline.mirror.stored_runs import StoredMirrorRun
 from pipeline.model.advice import Step
 from pipeline.model.errors import UsageError
-from pipeline.model.finding import Finding
+from pipeline.model.finding import Finding, match_id
 from pipeline.model.text import sanitise, suggest_nearest
 from pipeline.report import finding_text
 from pipeline.report.advice import format_question
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from pipeline.mirror.results.group_summary import GroupSummary
 
 MAX_ROWS = 6
-_MIN_ID_LENGTH = 6
 _REST = "the output of show"
 
 
@@ -58,7 +57,7 @@ def print_answer(console: Console, run: StoredMirrorRun, question: str) -> None:
     """Raises `UsageError` unless the question is a group, a topic, a partition or the id of a finding."""
     groups = [group for group in run.summary["groups"] if group["group_id"] == question]
     partitions = _find_partitions(run, question)
-    findings = _find_findings(run, question)
+    findings = match_id(run.findings, question)
     is_unmirrored = question in run.summary["unmirrored_topics"]
     is_share_group = question in run.summary["share_groups"]
     if not (groups or partitions or findings or is_unmirrored or is_share_group):
@@ -84,11 +83,6 @@ def _find_partitions(run: StoredMirrorRun, question: str) -> list[Row]:
         if question.removesuffix(f"-{row['partition']}") in (row["topic"], row["target_topic"])
         or question in (row["topic"], row["target_topic"])
     ]
-
-
-def _find_findings(run: StoredMirrorRun, question: str) -> list[Finding]:
-    is_id = len(question) >= _MIN_ID_LENGTH
-    return [row for row in run.findings if is_id and row.finding_id.startswith(question.lower())]
 
 
 def _describe_unknown_question(run: StoredMirrorRun, question: str) -> str:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from pipeline.bronze.ingest import redaction
 from pipeline.model.errors import OutputChanged, UsageError
-from pipeline.model.finding import Finding
+from pipeline.model.finding import MIN_ID_LENGTH, Finding, match_id
 from pipeline.model.text import sanitise
 from pipeline.model.verdict import BROKEN_TABLES
 from pipeline.report.acceptance import list_whole_problems
@@ -22,7 +22,7 @@ from pipeline.settings.config import Config
 from pipeline.settings.sections import Selection
 from schemas.gold import ENDED
 
-_ID = re.compile(r"[0-9a-fA-F]{6,64}")
+_ID = re.compile(rf"[0-9a-fA-F]{{{MIN_ID_LENGTH},64}}")
 _KEPT_SETTINGS = ("severity", "certainty", "require", "rules", "max_copy_age_ms")
 
 
@@ -88,10 +88,10 @@ def _apply_suppressions(config: Config, run: CompletedRun) -> list[Finding]:
 def _find_by_id(findings: Sequence[Finding], prefix: str, run_id: str) -> Finding:
     if not _ID.fullmatch(prefix):
         raise UsageError(
-            f"{sanitise(prefix)!r} is not the id of a problem. Give at least 6 characters from the column PROBLEM, "
-            "which the command report prints."
+            f"{sanitise(prefix)!r} is not the id of a problem. Give at least {MIN_ID_LENGTH} characters from the "
+            "column PROBLEM, which the command report prints."
         )
-    matches = [row for row in findings if row.finding_id.startswith(prefix.lower())]
+    matches = match_id(findings, prefix)
     if not matches:
         raise UsageError(
             f"run {run_id} has no problem {prefix}. The command report lists its problems. For another run, add "

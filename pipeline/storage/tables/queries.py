@@ -182,6 +182,17 @@ def register_view(rows: DataFrame) -> Iterator[str]:
         rows.sparkSession.catalog.dropTempView(name)
 
 
+def select_from_frames(
+    query: Query[RowT], spark: SparkSession, frames: Mapping[str, DataFrame], arguments: Arguments
+) -> Iterator[RowT]:
+    """Runs a query on tables that are not stored."""
+    with ExitStack() as stack:
+        views = {
+            name: stack.enter_context(register_view(frames[name])) for name in query.table_names
+        }
+        return iterate_rows(query, fetch_rows(spark, query, views, arguments))
+
+
 def fetch_rows(
     spark: SparkSession, query: Query[Any], views: Mapping[str, str], arguments: Arguments
 ) -> pa.Table:

@@ -269,9 +269,7 @@ def _read_files(spark: SparkSession, scan: Scan) -> DataFrame:
             source = spark.read.schema(_format_ddl(search)).option(
                 "basePath", to_hadoop_address(folder)
             )
-            rows = source.parquet(
-                *(_escape_glob(to_hadoop_address(file.address)) for file in files)
-            )
+            rows = source.parquet(*(escape_glob(to_hadoop_address(file.address)) for file in files))
             if sum(file.row_count or _FEW_ROWS for file in files) < _FEW_ROWS:
                 rows = rows.coalesce(1)
             # Spark appends the columns of the partitions. Naming all the others would take one call for each.
@@ -314,7 +312,7 @@ def to_hadoop_address(path: str) -> str:
     return f"file://{os.path.abspath(path)}"
 
 
-def _escape_glob(path: str) -> str:
+def escape_glob(path: str) -> str:
     """Returns a path in which Spark sees no pattern (Hadoop: `GlobPattern`)."""
     return re.sub(r"([{}\[\]*?\\])", r"\\\1", path)
 

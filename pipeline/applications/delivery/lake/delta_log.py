@@ -10,12 +10,11 @@ Spark reads the files, because only it has the user's connectors and credentials
 
 from __future__ import annotations
 
-import re
-
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.lake.tables import OpenedTable
+from pipeline.storage.tables.spark_reader import escape_glob
 
 _ACTIONS = "commitInfo string, add struct<dataChange boolean>, remove struct<dataChange boolean>, damaged string"
 _VERSION_DIGITS = 20
@@ -25,7 +24,7 @@ _NEWER_COMMITS = 1_000
 
 def read_commit_files(table: OpenedTable, first_version: int) -> DataFrame:
     """Spark lists `_delta_log` once, and opens only the files from this version to the pinned one."""
-    folder = re.sub(r"[\\*?\[\]{}]", r"\\\g<0>", _find_folder(table))
+    folder = escape_glob(_find_folder(table))
     actions = table.rows.sparkSession.read.json(
         f"{folder}/_delta_log",
         schema=_ACTIONS,
