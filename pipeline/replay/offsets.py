@@ -177,9 +177,8 @@ class OffsetsReplay:
         is_first_batch = batch_ms in (None, append_ms)
         if not is_first_batch or last.ms is None or last.leader_epoch != record.leader_epoch:
             return None, False
-        if (
-            abs(append_ms - last.ms) >> 63
-        ):  # One of them is no time, and no column could hold the difference.
+        if abs(append_ms - last.ms) >> 63:
+            # One of them is no time, and no column could hold the difference.
             return None, False
         if first.leader_epoch != record.leader_epoch or first.ms is None or commit_ms is None:
             return append_ms - last.ms, False

@@ -151,9 +151,8 @@ def _sum_outputs(outputs: DataFrame) -> DataFrame:
     return (
         outputs.where("transaction_key IS NOT NULL")
         .selectExpr("*", _OUTCOME_RANK)
-        .repartition(
-            *_TRANSACTION
-        )  # Nearly every row of a file has its own key, so combining them first gains nothing.
+        # Nearly every row of a file has its own key, so combining them first gains nothing.
+        .repartition(*_TRANSACTION)
         .groupBy(*_TRANSACTION)
         .agg(*sums)
     )

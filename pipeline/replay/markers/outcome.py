@@ -193,9 +193,8 @@ def decide_outcome(
     if records.may_end_with(records.transactions[-1:], last_batch_ms):  # Row 6
         return Basis.SIGNS_OF_LOST_COMMIT  # A clock may be wrong, and no later marker shows it.
     any_clocks = records.with_any_clocks
-    if (
-        any_clocks and decide_outcome(any_clocks).outcome is not RecordOutcome.NOT_COMMITTED
-    ):  # Row 7
+    # Row 7
+    if any_clocks and decide_outcome(any_clocks).outcome is not RecordOutcome.NOT_COMMITTED:
         return Basis.SIGNS_OF_LOST_COMMIT if has_just_committed else Basis.CLOCKS_UNKNOWN
     if writers:  # Row 8
         return Basis.NO_COMMIT

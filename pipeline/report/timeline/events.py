@@ -9,10 +9,10 @@ from typing import NamedTuple
 from pipeline.model.finding import Coordinates
 from pipeline.model.text import format_count
 from pipeline.report.words import Row, name_partition
+from pipeline.wire.batch import LOG_APPEND_TIME
 from schemas.codes import OFFSETS_TOPIC, STATE_NAMES, TXN_TOPIC, ControlType
 
 _MARKERS = {ControlType.ABORT: "abort", ControlType.COMMIT: "commit"}
-_LOG_APPEND_TIME = 1
 
 
 class Event(NamedTuple):
@@ -51,7 +51,7 @@ class Event(NamedTuple):
 
 def describe_batch(row: Row, lane: str, focus: Coordinates) -> Event:
     """Describes a data batch of the finding's producer."""
-    is_client_time = row["timestamp_type"] != _LOG_APPEND_TIME
+    is_client_time = row["timestamp_type"] != LOG_APPEND_TIME
     clock = "client's clock" if is_client_time else "LogAppendTime"
     return Event(
         "data",
@@ -136,7 +136,7 @@ def describe_neighbour(row: Row, lane: str, offset: int) -> Event:
     if row["producer_id"] is not None and row["producer_id"] >= 0:
         text += f", {_name_producer(row)}"
     text += f", leader epoch {row['partition_leader_epoch']}"
-    if is_client_time := kind == "data" and row["timestamp_type"] != _LOG_APPEND_TIME:
+    if is_client_time := kind == "data" and row["timestamp_type"] != LOG_APPEND_TIME:
         text += " (client's clock)"
     event = Event(kind, row["max_timestamp_ms"], lane, text, first)
     return event._replace(is_subject=first <= offset <= last, is_client_time=is_client_time)
