@@ -23,10 +23,7 @@ from pipeline.applications.inferred.output_without_offsets import (
     OutputWithoutOffsets,
     find_output_without_offsets,
 )
-from pipeline.applications.inferred.overtaken_input import (
-    OvertakenInput,
-    find_overtaken_input,
-)
+from pipeline.applications.inferred.overtaken_input import OvertakenInput, find_overtaken_input
 from pipeline.applications.inferred.plus_one import may_lack_plus_one
 from pipeline.applications.inferred.skipped_input import SkippedInput, find_skipped_input
 from pipeline.applications.inferred.stale_owner import GuestCommits, read_guest_commits

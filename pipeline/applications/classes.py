@@ -9,14 +9,7 @@ from pipeline.detect.common.detector import (
     FindingClass,
     Lifetime,
 )
-from pipeline.model.finding import (
-    CONSISTENT_WITH,
-    INFO,
-    MAJOR,
-    MINOR,
-    PROVEN,
-    SUSPICION,
-)
+from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, PROVEN, SUSPICION
 from pipeline.model.premises import Premise
 
 CODE = "application_offsets"

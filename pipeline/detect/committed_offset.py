@@ -52,12 +52,7 @@ from pipeline.detect.common.detector import (
     Need,
     Repair,
 )
-from pipeline.detect.common.rows import (
-    NO_MARKER,
-    UNUSUAL_COMMITS,
-    UNUSUAL_TXNS,
-    CommittedOffset,
-)
+from pipeline.detect.common.rows import NO_MARKER, UNUSUAL_COMMITS, UNUSUAL_TXNS, CommittedOffset
 from pipeline.detect.hangs.open_transactions import (
     HANGING,
     Outlook,

@@ -74,14 +74,8 @@ from pipeline.detect.common.detector import (
     DetectorReport,
     Need,
 )
-from pipeline.detect.common.rows import (
-    UNUSUAL_MARKERS,
-    UNUSUAL_TXNS,
-    PartitionTxnRow,
-)
-from pipeline.detect.hangs.hang_assumptions import (
-    would_end_records,
-)
+from pipeline.detect.common.rows import UNUSUAL_MARKERS, UNUSUAL_TXNS, PartitionTxnRow
+from pipeline.detect.hangs.hang_assumptions import would_end_records
 from pipeline.detect.hangs.open_transactions import is_same_partition
 from pipeline.detect.markers.classes import (
     CLASSES,
@@ -101,18 +95,12 @@ from pipeline.detect.markers.remedies import REMEDIES
 from pipeline.detect.markers.sibling_markers import Siblings, list_torn_siblings
 from pipeline.detect.markers.skipped_markers import advise_separating, find_torn_by_next_marker
 from pipeline.detect.markers.split_transactions import find_split_transactions
-from pipeline.detect.markers.unjudged_markers import (
-    find_unjudged,
-    list_untimed,
-)
+from pipeline.detect.markers.unjudged_markers import find_unjudged, list_untimed
 from pipeline.detect.markers.vanished_transactions import select_vanished
 from pipeline.model.advice import Advice, Case, Role, Step
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import (
-    CRITICAL,
-    Finding,
-)
+from pipeline.model.finding import CRITICAL, Finding
 from pipeline.model.manual import cite_page
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_value

@@ -75,19 +75,11 @@ from pipeline.detect.common.visibility_classes import (
     REMOVED_TITLE,
     REWRITE_KEYS,
 )
-from pipeline.detect.files.broker_files import (
-    describe_distrusted,
-)
+from pipeline.detect.files.broker_files import describe_distrusted
 from pipeline.detect.files.compacted_records import Remnant, find_remnants
-from pipeline.detect.files.txn_index_check import (
-    judge,
-    list_judged_replicas,
-    list_unusable_indexes,
-)
+from pipeline.detect.files.txn_index_check import judge, list_judged_replicas, list_unusable_indexes
 from pipeline.detect.files.txn_index_gaps import find_index_gaps
-from pipeline.detect.served_aborts.comparison import (
-    list_logs_with_responses,
-)
+from pipeline.detect.served_aborts.comparison import list_logs_with_responses
 from pipeline.detect.served_aborts.findings import find_served
 from pipeline.model.advice import Advice
 from pipeline.model.affected_range import AffectedRange

@@ -36,14 +36,7 @@ from pipeline.settings.locations import (
 from pipeline.settings.record_rules import default_to, read_identity
 from pipeline.settings.sends import SendSource
 from pipeline.settings.validation import WithoutBlanks
-from pipeline.settings.values import (
-    ANY_CASE,
-    AS_LIST,
-    MAX_SPAN_MS,
-    Milliseconds,
-    Text,
-    Whole,
-)
+from pipeline.settings.values import ANY_CASE, AS_LIST, MAX_SPAN_MS, Milliseconds, Text, Whole
 from pipeline.settings.yaml_file import YamlFile
 from schemas.codes import INTERNAL_TOPICS
 

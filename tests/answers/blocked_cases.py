@@ -9,12 +9,7 @@ from pipeline.bronze.cluster.visit.pending_commits import OffsetCommit, PendingC
 from pipeline.report.screen import make_console
 from pipeline.settings.config import Config
 from pipeline.wire.sidecars.visit_file import UnstableOffset, Visit
-from tests.detect.hang_cases import (
-    OFFSETS,
-    SEEN,
-    SEEN_IN_DOUBT,
-    START_MS,
-)
+from tests.detect.hang_cases import OFFSETS, SEEN, SEEN_IN_DOUBT, START_MS
 
 SEEN_HIDDEN = replace(SEEN_IN_DOUBT, hidden_since_ms=START_MS)
 SEEN_OFFSETS = replace(SEEN, **OFFSETS)

@@ -3,12 +3,7 @@
 import pytest
 
 from pipeline.applications.counting.accounts import UNDECLARED
-from pipeline.applications.counting.balance import (
-    BALANCES,
-    AbortedTxn,
-    Balance,
-    DeviatingTxn,
-)
+from pipeline.applications.counting.balance import BALANCES, AbortedTxn, Balance, DeviatingTxn
 from pipeline.applications.counting.imbalances import Occasion, find_imbalances
 from pipeline.applications.counting.transactions import TRANSACTIONS
 from pipeline.storage.tables.queries import chain_views

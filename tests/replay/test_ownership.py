@@ -14,10 +14,7 @@ from pipeline.bronze.ingest.redaction import redact_batch
 from pipeline.bronze.ingest.tasks import list_tasks
 from pipeline.bronze.inputs.plan import build_plan
 from pipeline.replay.pseudonyms import Pseudonyms
-from pipeline.silver.offsets.offset_rows import (
-    SOURCES,
-    CommittedOffsetReplay,
-)
+from pipeline.silver.offsets.offset_rows import SOURCES, CommittedOffsetReplay
 from pipeline.silver.offsets.offsets_logs import describe_offsets_logs
 from tests.support import harness
 from tests.support.builders import Rec, group_key

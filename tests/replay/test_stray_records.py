@@ -6,14 +6,7 @@ from pipeline.replay.markers.outcome import Basis
 from pipeline.replay.markers.reasons import Reason
 from pipeline.replay.markers.txn_judgement import Judgement, judge_txn
 from tests.replay.facts import NOW
-from tests.replay.hang_facts import (
-    ABORT,
-    COMMIT,
-    COMMIT_V2,
-    LATE_WRITE,
-    SKEW_MS,
-    make_marker,
-)
+from tests.replay.hang_facts import ABORT, COMMIT, COMMIT_V2, LATE_WRITE, SKEW_MS, make_marker
 from tests.replay.variations import change, vary
 
 NOTHING = Judgement()

@@ -9,11 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.bronze.coverage.doubts import (
-    Doubt,
-    DoubtKind,
-    store_doubts,
-)
+from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, store_doubts
 from pipeline.report import finding_text, screen
 from tests.report.rendered import change_summary, list_labels, list_next_commands, render_screen
 from tests.support.stored_output import RUN_ID, make_finding, summary

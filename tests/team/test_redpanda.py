@@ -15,12 +15,7 @@ from pipeline.model.advice import Advice
 from pipeline.model.finding import CRITICAL, Finding
 from pipeline.run.topic_scope import adopt_scope
 from pipeline.settings.config import Config
-from pipeline.wire.sidecars.visit_file import (
-    OpenTransaction,
-    UnstableOffset,
-    Visit,
-    read_visit,
-)
+from pipeline.wire.sidecars.visit_file import OpenTransaction, UnstableOffset, Visit, read_visit
 from schemas.codes import OFFSETS_TOPIC
 from tests.team.service import MINUTE_MS, ORDERS, Redpanda, declare_relay
 

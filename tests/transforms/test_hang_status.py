@@ -4,9 +4,7 @@ import pyarrow as pa
 import pytest
 
 from pipeline.detect.common.rows import PartitionTxnRow
-from pipeline.detect.hangs.hang_assumptions import (
-    MissingMarker,
-)
+from pipeline.detect.hangs.hang_assumptions import MissingMarker
 from pipeline.replay.log_coverage import NOT_COPIED
 from pipeline.transforms.partitions import _add_signs, _list_zombies, _rate_open
 

@@ -9,14 +9,7 @@ import pytest
 import kafka_transaction_audit as kta
 from kafka_transaction_audit import transforms
 from pipeline.transforms.columns import TRANSACTION_STATE
-from tests.transforms.own_logs import (
-    BATCHES,
-    COMMITS,
-    START,
-    STATE,
-    make_offsets_partition,
-    write,
-)
+from tests.transforms.own_logs import BATCHES, COMMITS, START, STATE, make_offsets_partition, write
 from tests.transforms.test_map_groups import ZONE, configure
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]

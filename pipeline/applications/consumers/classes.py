@@ -10,15 +10,7 @@ from pipeline.detect.common.detector import (
     Lifetime,
     list_own_log,
 )
-from pipeline.model.finding import (
-    CONSISTENT_WITH,
-    INFO,
-    MAJOR,
-    MINOR,
-    PROVEN,
-    SUSPICION,
-    Finding,
-)
+from pipeline.model.finding import CONSISTENT_WITH, INFO, MAJOR, MINOR, PROVEN, SUSPICION, Finding
 from pipeline.model.premises import Premise
 from pipeline.settings.config import Config
 

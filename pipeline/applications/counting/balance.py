@@ -29,10 +29,7 @@ from pipeline.applications.counting.accounts import (
     Account,
     make_account_inputs,
 )
-from pipeline.applications.counting.transactions import (
-    TRANSACTIONS,
-    PartitionInput,
-)
+from pipeline.applications.counting.transactions import TRANSACTIONS, PartitionInput
 from pipeline.detect.common.rows import GROUP_CHANGES
 from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span

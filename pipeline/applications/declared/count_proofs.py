@@ -12,10 +12,7 @@ from typing import NamedTuple
 
 from pipeline.applications.counting.backlogs import Backlog, read_backlogs
 from pipeline.applications.declared.counts import DeclaredCount, Tally
-from pipeline.applications.declared.detoured_output import (
-    DetouredOutput,
-    count_detoured_output,
-)
+from pipeline.applications.declared.detoured_output import DetouredOutput, count_detoured_output
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.keys import GroupKey
 from pipeline.model.query import Query, Span

@@ -15,11 +15,7 @@ from pipeline.applications.counting.accounts import (
 )
 from pipeline.applications.counting.kept_ledger import LACKS_COMMITS
 from pipeline.applications.counting.profiles import Profile, Profiles
-from pipeline.applications.counting.transactions import (
-    IS_COUNTED_COMMIT,
-    IS_RESET,
-    TRANSACTIONS,
-)
+from pipeline.applications.counting.transactions import IS_COUNTED_COMMIT, IS_RESET, TRANSACTIONS
 from pipeline.applications.declared.stretch_counts import Passage, measure_deviation
 from pipeline.applications.declared.stretches import Stretch, Subject, count_stretches
 from pipeline.model.grouping import group_rows

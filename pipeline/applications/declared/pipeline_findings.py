@@ -8,22 +8,10 @@ from operator import attrgetter
 
 from pipeline.applications.declared.aborted_losses import find_aborted_loss
 from pipeline.applications.declared.batch_causes import BatchesAtRanges, find_batches
-from pipeline.applications.declared.candidates import (
-    IDS_REPEAT,
-    NARROW_CANDIDATES,
-    select_covered,
-)
+from pipeline.applications.declared.candidates import IDS_REPEAT, NARROW_CANDIDATES, select_covered
 from pipeline.applications.declared.delivery_advice import advise, advise_on_older_rows
-from pipeline.applications.declared.delivery_causes import (
-    EventAtRange,
-    PipelineEvent,
-    find_events,
-)
-from pipeline.applications.declared.delivery_rows import (
-    MAX_RANGES,
-    STALLED_NAME,
-    FaultRange,
-)
+from pipeline.applications.declared.delivery_causes import EventAtRange, PipelineEvent, find_events
+from pipeline.applications.declared.delivery_rows import MAX_RANGES, STALLED_NAME, FaultRange
 from pipeline.applications.declared.missing_records import explain_causes
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption

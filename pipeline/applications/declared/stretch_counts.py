@@ -8,13 +8,8 @@ from typing import NamedTuple
 
 from pipeline.applications.declared.stretch_inputs import MoveInput
 from pipeline.applications.declared.stretch_obstacles import StretchObstacle, TopicObstacle
-from pipeline.applications.declared.stretch_sums import (
-    StretchOutput,
-    StretchSums,
-)
-from pipeline.applications.declared.waiting_records import (
-    Waiting,
-)
+from pipeline.applications.declared.stretch_sums import StretchOutput, StretchSums
+from pipeline.applications.declared.waiting_records import Waiting
 from pipeline.settings.applications import CountedApplication
 from schemas.codes import OFFSETS_TOPIC
 

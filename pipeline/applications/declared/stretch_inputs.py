@@ -7,10 +7,7 @@ from typing import NamedTuple
 
 from pipeline.applications.declared.stretch_nights import KeptNights
 from pipeline.applications.declared.stretch_obstacles import StretchObstacle
-from pipeline.applications.declared.stretch_sums import (
-    Move,
-    StretchSums,
-)
+from pipeline.applications.declared.stretch_sums import Move, StretchSums
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.model.keys import TopicKey
 from pipeline.model.query import Query, Span

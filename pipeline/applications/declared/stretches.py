@@ -29,16 +29,8 @@ from pipeline.applications.declared.stretch_counts import (
 from pipeline.applications.declared.stretch_inputs import InputCounter
 from pipeline.applications.declared.stretch_nights import KeptNights
 from pipeline.applications.declared.stretch_obstacles import StretchObstacle, TopicObstacle
-from pipeline.applications.declared.stretch_sums import (
-    STRETCH_SUMS,
-    StretchOutput,
-    StretchSums,
-)
-from pipeline.applications.declared.waiting_records import (
-    BACKLOGS,
-    PartitionBacklog,
-    Waiting,
-)
+from pipeline.applications.declared.stretch_sums import STRETCH_SUMS, StretchOutput, StretchSums
+from pipeline.applications.declared.waiting_records import BACKLOGS, PartitionBacklog, Waiting
 from pipeline.detect.common.declarations import format_terms
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import GroupKey

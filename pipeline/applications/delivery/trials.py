@@ -21,10 +21,7 @@ from pipeline.applications.delivery.due.due_offsets import PipelineWindows
 from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.results.ranges import Total
-from pipeline.applications.records.fates import (
-    FaultCandidate,
-    RecordFault,
-)
+from pipeline.applications.records.fates import FaultCandidate, RecordFault
 from pipeline.model.delivery import Delivery
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import Partition

@@ -81,9 +81,7 @@ from pipeline.applications.classes import (
 from pipeline.applications.counting.profiles import read_profiles
 from pipeline.applications.inferred.cancelled_pairs import find_cancelled_pairs
 from pipeline.applications.inferred.imbalance_findings import describe_imbalances
-from pipeline.applications.inferred.output_without_offsets import (
-    describe_output_without_offsets,
-)
+from pipeline.applications.inferred.output_without_offsets import describe_output_without_offsets
 from pipeline.applications.inferred.overtaken_input import describe_overtaken_input
 from pipeline.applications.inferred.plain_commits import find_offsets_outside
 from pipeline.applications.inferred.refutations import is_output_compared

@@ -50,10 +50,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from operator import attrgetter
 
-from pipeline.applications.consumers.classes import (
-    CLASSES,
-    CODE,
-)
+from pipeline.applications.consumers.classes import CLASSES, CODE
 from pipeline.applications.consumers.declared_groups import list_doubts
 from pipeline.applications.consumers.early_commits import find_early_commits
 from pipeline.applications.consumers.halts import Halts

@@ -22,11 +22,7 @@ from pipeline.applications.assessment import Assessment, look_up_ranges
 from pipeline.applications.classes import BESIDE_TRANSACTION
 from pipeline.applications.counting.accounts import UNDECLARED
 from pipeline.applications.counting.imbalance_ranges import ImbalanceRanges
-from pipeline.applications.counting.imbalances import (
-    Imbalance,
-    Occasion,
-    leaves_out_transactions,
-)
+from pipeline.applications.counting.imbalances import Imbalance, Occasion, leaves_out_transactions
 from pipeline.applications.counting.occasions import STOP_PLAIN_COMMITS, get_diagnosis
 from pipeline.applications.counting.profiles import Profile, Profiles
 from pipeline.applications.inferred.dead_letters import find_dead_letter_topics
@@ -34,10 +30,7 @@ from pipeline.applications.inferred.late_output import describe_late_output
 from pipeline.applications.inferred.passed_input import PassedInput, find_passed_input
 from pipeline.applications.inferred.plus_one import find_missing_plus_one
 from pipeline.applications.inferred.refutations import is_settled
-from pipeline.applications.inferred.stale_owner import (
-    describe_stale_owners,
-    find_stale_owners,
-)
+from pipeline.applications.inferred.stale_owner import describe_stale_owners, find_stale_owners
 from pipeline.model.advice import Advice, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, MAJOR, MINOR, Finding

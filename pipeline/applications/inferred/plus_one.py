@@ -7,11 +7,7 @@ from collections.abc import Iterator, Sequence
 from pipeline.applications import classes
 from pipeline.applications.counting.balance import Balance
 from pipeline.applications.counting.imbalance_ranges import ImbalanceRanges
-from pipeline.applications.counting.imbalances import (
-    Imbalance,
-    Occasion,
-    leaves_out_transactions,
-)
+from pipeline.applications.counting.imbalances import Imbalance, Occasion, leaves_out_transactions
 from pipeline.applications.counting.occasions import WITHOUT_PLUS_ONE
 from pipeline.applications.counting.profiles import Profile
 from pipeline.model.finding import MAJOR, MINOR, Finding

@@ -9,11 +9,7 @@ import numpy as np
 import pyarrow as pa
 
 from pipeline.replay.columns import LOW, Longs, Mask
-from pipeline.replay.next_marker import (
-    UNKNOWN,
-    BatchHeaders,
-    OutcomeTracker,
-)
+from pipeline.replay.next_marker import UNKNOWN, BatchHeaders, OutcomeTracker
 from pipeline.storage.arrow_arrays import to_longs
 from schemas.codes import ControlType
 

@@ -12,12 +12,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.applications.records.fates import (
-    ComparisonSign,
-    InputFate,
-    OutputFate,
-    Recount,
-)
+from pipeline.applications.records.fates import ComparisonSign, InputFate, OutputFate, Recount
 from pipeline.applications.records.formats import Decode, Decoder, decode_json
 from pipeline.applications.records.holes import HoleFinder
 from pipeline.applications.records.identity import Identities

@@ -13,9 +13,7 @@ from pyspark.sql import DataFrame
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.applications.records.events import BALANCED, EVENT, SOURCE, TARGET, Zone
-from pipeline.applications.records.fates import (
-    RecordFault,
-)
+from pipeline.applications.records.fates import RecordFault
 from pipeline.applications.records.parcels import Batches, take_batches, unpack_parcels
 from pipeline.bronze.ingest.shares import send_to_shares
 from pipeline.wire.arrays import Array

@@ -19,12 +19,7 @@ import pyarrow.parquet as pq
 from pyarrow import fs
 
 from pipeline.applications.records.column_names import SEPARATORS, find_columns
-from pipeline.applications.sends.file_values import (
-    ACKNOWLEDGED,
-    UNKNOWN,
-    BadValue,
-    decode_texts,
-)
+from pipeline.applications.sends.file_values import ACKNOWLEDGED, UNKNOWN, BadValue, decode_texts
 from pipeline.model.text import format_count
 from pipeline.wire.arrays import Array
 from pipeline.wire.dump_text.encoding import HEAD_BYTES, UTF_8, detect_encoding

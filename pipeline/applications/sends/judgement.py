@@ -10,12 +10,7 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.due.logs import Log, PipelineLogs
 from pipeline.applications.delivery.earlier import EarlierRun
-from pipeline.applications.sends.matching import (
-    ID,
-    IS_ACKNOWLEDGED,
-    IS_MISSING,
-    SendMatch,
-)
+from pipeline.applications.sends.matching import ID, IS_ACKNOWLEDGED, IS_MISSING, SendMatch
 from pipeline.applications.sends.moments import SendMoments
 from pipeline.applications.sends.nights import find_decided_times, has_ever_matched
 from pipeline.applications.sends.sources import LOCATOR

@@ -6,12 +6,7 @@ from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.results import ranges
-from pipeline.applications.sends.matching import (
-    ID,
-    IS_FAILED_BUT_READABLE,
-    IS_REPEATED,
-    SendMatch,
-)
+from pipeline.applications.sends.matching import ID, IS_FAILED_BUT_READABLE, IS_REPEATED, SendMatch
 from pipeline.replay.log_coverage import ALWAYS
 from schemas.gold import Effect
 

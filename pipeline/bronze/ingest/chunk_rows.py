@@ -11,12 +11,7 @@ from typing import Any
 import pyarrow as pa
 
 from pipeline.bronze.ingest import record_rows
-from pipeline.bronze.ingest.entry import (
-    Entries,
-    build_entry_batch,
-    list_details,
-    list_headers,
-)
+from pipeline.bronze.ingest.entry import Entries, build_entry_batch, list_details, list_headers
 from pipeline.bronze.ingest.formats import Formats
 from pipeline.bronze.ingest.tasks import Task
 from pipeline.storage.arrow_arrays import to_batch

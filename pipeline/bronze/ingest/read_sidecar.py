@@ -6,12 +6,7 @@ import json
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
-from pipeline.bronze.ingest.entry import (
-    EntryRows,
-    Row,
-    build_unreadable_row,
-    list_details,
-)
+from pipeline.bronze.ingest.entry import EntryRows, Row, build_unreadable_row, list_details
 from pipeline.bronze.ingest.tasks import Task
 from pipeline.storage.files import describe_error, read_bounded
 from pipeline.wire.altered import ALTERED, find_cause_in_sidecar

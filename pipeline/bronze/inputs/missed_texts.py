@@ -12,12 +12,7 @@ from pipeline.bronze.inputs.inventory import ListedFile
 from pipeline.bronze.inputs.text_flaws import Flaw, describe_failed_command, read_line_starts
 from pipeline.bronze.inputs.text_folders import DumpedFile
 from pipeline.bronze.inputs.text_input import FailedIndex, map_texts
-from pipeline.bronze.inputs.text_stream import (
-    SNIFFED_BYTES,
-    has_gzip_name,
-    is_gzip,
-    unpack_blocks,
-)
+from pipeline.bronze.inputs.text_stream import SNIFFED_BYTES, has_gzip_name, is_gzip, unpack_blocks
 from pipeline.storage.files import Opened, describe_error, open_input
 from pipeline.wire.dump_text.failures import find_failed_command
 from pipeline.wire.dump_text.garbled import BATCH_FIELDS_BYTES, find_batch_fields

@@ -5,9 +5,7 @@ from __future__ import annotations
 from operator import attrgetter
 
 from pipeline.detect.common.detector import ClassIdentity, FindingClass
-from pipeline.detect.files.broker_files import (
-    REBUILD_TXN_INDEXES,
-)
+from pipeline.detect.files.broker_files import REBUILD_TXN_INDEXES
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, INFO, MINOR, PROVEN
 from pipeline.model.premises import Premise

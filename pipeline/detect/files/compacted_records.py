@@ -19,9 +19,7 @@ from pipeline.detect.common.unbroken_spans import UNBROKEN_SPANS, UnbrokenSpan
 from pipeline.detect.files.broker_files import LogPlace, find_log_places
 from pipeline.model.query import Query
 from pipeline.model.row_limit import RowLimit
-from pipeline.replay.next_marker import (
-    format_next_marker,
-)
+from pipeline.replay.next_marker import format_next_marker
 from pipeline.silver.facts import Facts
 from pipeline.silver.totals import PARTITION_TOTALS
 from pipeline.wire.batch import CONTROL_ABORT

@@ -18,10 +18,7 @@ from pipeline.detect.common.visibility_classes import (
     HIDDEN_TITLE,
     INDEX_WRONG,
 )
-from pipeline.detect.files.broker_files import (
-    LogPlace,
-    find_log_places,
-)
+from pipeline.detect.files.broker_files import LogPlace, find_log_places
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange, Writer
 from pipeline.model.finding import INFO, MINOR, Finding, Place

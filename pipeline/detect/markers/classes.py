@@ -11,15 +11,7 @@ from pipeline.detect.common.detector import (
     FindingClass,
     Lifetime,
 )
-from pipeline.model.finding import (
-    CONSISTENT_WITH,
-    CRITICAL,
-    INFO,
-    MAJOR,
-    MINOR,
-    PROVEN,
-    SUSPICION,
-)
+from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, MINOR, PROVEN, SUSPICION
 from pipeline.model.premises import Premise
 from pipeline.replay.markers.labels import MarkerStatus
 from schemas import silver

@@ -4,20 +4,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pipeline.detect.common.rows import (
-    ExpectedMarkerRow,
-)
+from pipeline.detect.common.rows import ExpectedMarkerRow
 from pipeline.detect.hangs.open_transactions import WHY_MARKERS_GET_LOST
-from pipeline.detect.markers.classes import (
-    MISSING,
-    VANISHED,
-)
+from pipeline.detect.markers.classes import MISSING, VANISHED
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
-from pipeline.model.finding import (
-    MINOR,
-    Finding,
-)
+from pipeline.model.finding import MINOR, Finding
 from pipeline.model.manual import cite_page
 from pipeline.model.text import format_utc, format_value
 from pipeline.replay.markers.labels import MissingSign

@@ -9,10 +9,7 @@ from typing import NamedTuple
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.markers.clock_differences import ClockDifference, find_clock_differences
 from pipeline.model.advice import Advice, Step
-from pipeline.model.finding import (
-    Finding,
-    Place,
-)
+from pipeline.model.finding import Finding, Place
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, format_list
 from pipeline.model.text import format_count, plural

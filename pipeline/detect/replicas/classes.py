@@ -7,13 +7,7 @@ from pipeline.detect.common.detector import (
     FindingClass,
     Lifetime,
 )
-from pipeline.model.finding import (
-    CONSISTENT_WITH,
-    CRITICAL,
-    INFO,
-    MAJOR,
-    PROVEN,
-)
+from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, INFO, MAJOR, PROVEN
 from pipeline.model.premises import Premise
 
 CODE = "replica_divergence"

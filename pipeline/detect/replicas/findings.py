@@ -20,11 +20,7 @@ from pipeline.detect.replicas.lone_records import (
     select_tombstone_pairs,
 )
 from pipeline.detect.replicas.missed_markers import Miss, Support, find_misses
-from pipeline.detect.replicas.pairs import (
-    ComparisonObstacle,
-    LogPair,
-    name_brokers,
-)
+from pipeline.detect.replicas.pairs import ComparisonObstacle, LogPair, name_brokers
 from pipeline.model.affected_range import AffectedRange, join_ranges
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, MAJOR, Finding, Place

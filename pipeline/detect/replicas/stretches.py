@@ -12,9 +12,7 @@ from typing import NamedTuple
 
 from pipeline.detect.replicas.pairs import PAIRS, LogPair
 from pipeline.model.query import Query, Span
-from pipeline.replay.next_marker import (
-    format_next_marker,
-)
+from pipeline.replay.next_marker import format_next_marker
 from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT, CONTROL_COMMIT
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC

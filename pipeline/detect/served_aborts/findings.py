@@ -24,11 +24,7 @@ from pipeline.detect.served_aborts.advice import (
     advise_on_hidden,
     name_brokers,
 )
-from pipeline.detect.served_aborts.comparison import (
-    Link,
-    Mismatch,
-    find_mismatches,
-)
+from pipeline.detect.served_aborts.comparison import Link, Mismatch, find_mismatches
 from pipeline.detect.served_aborts.extent import list_serving_brokers
 from pipeline.model.advice import Advice
 from pipeline.model.affected_range import AffectedRange, Writer

@@ -17,11 +17,7 @@ from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import WITHOUT_FILES, InputKind, LastCount, Proof
 from pipeline.gold.proofs.records import is_about_group_records, locate_records
 from pipeline.gold.registry.detectors import get_class, get_detector
-from pipeline.model.affected_range import (
-    AffectedRange,
-    add_earlier_ranges,
-    count_offsets,
-)
+from pipeline.model.affected_range import AffectedRange, add_earlier_ranges, count_offsets
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import format_count
 from schemas import gold

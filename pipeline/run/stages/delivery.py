@@ -24,9 +24,7 @@ from pipeline.applications.delivery.results.input_counts import InputCounter
 from pipeline.applications.delivery.results.rows import FaultCounts, describe_pipeline, list_rows
 from pipeline.applications.delivery.trials import FailedTrials, add_doubts, find_failed_trials
 from pipeline.applications.records.comparison import compare
-from pipeline.applications.records.fates import (
-    RecordFault,
-)
+from pipeline.applications.records.fates import RecordFault
 from pipeline.applications.sends.check import SendCheck, SendResult
 from pipeline.model.delivery import Delivery
 from pipeline.model.grouping import group_rows

@@ -6,10 +6,7 @@ import pyarrow as pa
 
 from pipeline.model.query import Span
 from pipeline.silver.offsets.nightly import NightlyOffsetsReplay
-from pipeline.silver.offsets.offset_rows import (
-    SOURCES,
-    CommittedOffsetReplay,
-)
+from pipeline.silver.offsets.offset_rows import SOURCES, CommittedOffsetReplay
 from pipeline.silver.offsets.offset_summary import OFFSETS
 from pipeline.silver.offsets.offsets_logs import describe_offsets_logs
 from pipeline.silver.run import ActiveRun

@@ -39,10 +39,7 @@ from pipeline.silver.stateful import locate_logs, pack_night, replay_logs
 from pipeline.silver.summaries import add_summary
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage.nodes import watch_task
-from pipeline.storage.tables.spark_reader import (
-    make_local_frame,
-    map_scans,
-)
+from pipeline.storage.tables.spark_reader import make_local_frame, map_scans
 from schemas import bronze, silver
 from schemas.nights import PRODUCER_STATE
 

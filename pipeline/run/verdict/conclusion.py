@@ -58,9 +58,7 @@ from pipeline.report.page import render_page_files
 from pipeline.report.problem_entries import list_problem_entries
 from pipeline.report.problems import find_problems
 from pipeline.report.suspicions import is_suspicion
-from pipeline.report.uncompared import (
-    find_uncompared_pipelines,
-)
+from pipeline.report.uncompared import find_uncompared_pipelines
 from pipeline.report.words import Row
 from pipeline.run.verdict import open_metrics
 from pipeline.run.verdict.main_judgement import (

@@ -16,10 +16,7 @@ from collections.abc import Iterator
 from pipeline.wire.dump_text import lines
 from pipeline.wire.dump_text.files import SIDECARS, detect_topic
 from pipeline.wire.dump_text.lines import read_line
-from pipeline.wire.dump_text.section import (
-    NotRead,
-    Section,
-)
+from pipeline.wire.dump_text.section import NotRead, Section
 from pipeline.wire.dump_text.section_reader import SectionReader
 from pipeline.wire.dump_text.window import TextWindow
 from pipeline.wire.errors import WireError

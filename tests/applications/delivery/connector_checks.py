@@ -7,15 +7,7 @@ import pytest
 
 from pipeline.storage.tables.run_tables import RunTables
 from schemas import delivery, gold
-from tests.lab.connectors.guide import (
-    CUSTOMERS,
-    LINES,
-    ORDERS,
-    PIPELINES,
-    REFUNDS,
-    REVIEWS,
-    SCANS,
-)
+from tests.lab.connectors.guide import CUSTOMERS, LINES, ORDERS, PIPELINES, REFUNDS, REVIEWS, SCANS
 from tests.lab.connectors.truth import read_truth
 
 FAULTS = {

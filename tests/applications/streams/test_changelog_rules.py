@@ -10,10 +10,7 @@ from pipeline.applications.streams.changelog_clues import (
     _Membership,
     _Process,
 )
-from pipeline.applications.streams.changelog_owners import (
-    OwnerEvidence,
-    find_changelog_owners,
-)
+from pipeline.applications.streams.changelog_owners import OwnerEvidence, find_changelog_owners
 from pipeline.applications.streams.changelog_settings import (
     TopicHistory,
     decide_kind,

@@ -3,12 +3,7 @@
 import time
 
 from schemas.gold import Effect
-from tests.defects.billing import (
-    BROKER,
-    GROUP,
-    Billing,
-    list_repeated_invoices,
-)
+from tests.defects.billing import BROKER, GROUP, Billing, list_repeated_invoices
 from tests.defects.scenario import Expected, Scenario
 from tests.lab.lab import wait_until
 from tests.lab.proxy import Api

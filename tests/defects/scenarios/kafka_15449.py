@@ -2,11 +2,7 @@
 
 from schemas.codes import OFFSETS_TOPIC
 from tests.defects.scenario import Expected, Scenario
-from tests.defects.transfers import (
-    DEBITS,
-    OK,
-    Bank,
-)
+from tests.defects.transfers import DEBITS, OK, Bank
 from tests.lab.proxy import Api
 
 

@@ -8,12 +8,7 @@ import time
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.defects.scenario import Expected, Scenario
-from tests.defects.transfers import (
-    CREDITS,
-    DEBITS,
-    OK,
-    Bank,
-)
+from tests.defects.transfers import CREDITS, DEBITS, OK, Bank
 from tests.lab.lab import wait_until
 from tests.lab.proxy import Api
 

@@ -3,13 +3,7 @@
 from kafka.errors import TransactionalIdNotFoundError
 
 from schemas.gold import Effect
-from tests.defects.billing import (
-    BROKER,
-    CALM_SIZES,
-    GROUP,
-    Billing,
-    list_repeated_invoices,
-)
+from tests.defects.billing import BROKER, CALM_SIZES, GROUP, Billing, list_repeated_invoices
 from tests.defects.scenario import Expected, Scenario
 from tests.lab.lab import wait_until
 

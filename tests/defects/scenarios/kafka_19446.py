@@ -1,14 +1,7 @@
 """A WriteTxnMarkers arrives after its retry, and aborts the first half of the next transaction."""
 
 from tests.defects.scenario import Expected, Scenario
-from tests.defects.transfers import (
-    CREDITS,
-    DEBITS,
-    OK,
-    Bank,
-    has_withheld,
-    list_withheld,
-)
+from tests.defects.transfers import CREDITS, DEBITS, OK, Bank, has_withheld, list_withheld
 from tests.lab.proxy import Api
 
 

@@ -1,13 +1,7 @@
 """KAFKA-9279: the Java producer commits a transaction although it has refused one of its records."""
 
 from schemas.gold import Effect
-from tests.defects.billing import (
-    BROKER,
-    CALM_SIZES,
-    GROUP,
-    Billing,
-    list_lost_orders,
-)
+from tests.defects.billing import BROKER, CALM_SIZES, GROUP, Billing, list_lost_orders
 from tests.defects.scenario import Expected, Scenario
 
 MAX_REQUEST_SIZE = 20_000

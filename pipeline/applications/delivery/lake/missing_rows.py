@@ -44,10 +44,7 @@ from pipeline.applications.delivery.lake.tables import WrongTable, hash_rows
 from pipeline.applications.delivery.overlay import Zone, make_zones, overlay
 from pipeline.applications.delivery.results import ranges
 from pipeline.applications.records.comparison import compare
-from pipeline.applications.records.fates import (
-    InputFate,
-    RecordFault,
-)
+from pipeline.applications.records.fates import InputFate, RecordFault
 from pipeline.applications.records.offsets import list_held_ranges
 from pipeline.model.keys import Partition
 from pipeline.silver.run import ActiveRun

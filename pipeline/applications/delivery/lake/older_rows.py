@@ -28,9 +28,7 @@ from pipeline.applications.delivery.lake.table_history import (
 )
 from pipeline.applications.delivery.lake.tables import WrongTable, hash_rows
 from pipeline.applications.records.comparison import compare
-from pipeline.applications.records.fates import (
-    RecordFault,
-)
+from pipeline.applications.records.fates import RecordFault
 from pipeline.model.delivery import Delivery
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.tables.kept_rows import keep_rows

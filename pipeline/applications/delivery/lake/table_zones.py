@@ -7,9 +7,7 @@ from typing import NamedTuple
 from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.lake.former_topics import NO_END
-from pipeline.applications.records.fates import (
-    Recount,
-)
+from pipeline.applications.records.fates import Recount
 from pipeline.model.delivery import Delivery
 
 _NONE = range(0)

@@ -22,12 +22,7 @@ from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.results.compared_ranges import list_outside, select_inside
 from pipeline.applications.records.events import Zone, is_in_tombstone
-from pipeline.applications.records.fates import (
-    ComparisonSign,
-    Fate,
-    InputFate,
-    RecordFault,
-)
+from pipeline.applications.records.fates import ComparisonSign, Fate, InputFate, RecordFault
 from pipeline.applications.records.header_counts import HeaderCount, LogSpan, count_by_headers
 from pipeline.applications.records.offsets import unite_requests
 from pipeline.applications.records.request import LogWindow, RecordNeed

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from pipeline.applications.delivery.judgement import PipelineJudgement
-from pipeline.applications.records.fates import (
-    OutputFate,
-)
+from pipeline.applications.records.fates import OutputFate
 from schemas.delivery import OutputCount
 
 

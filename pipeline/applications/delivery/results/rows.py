@@ -17,12 +17,7 @@ from pipeline.applications.delivery.results.compared_ranges import add_range
 from pipeline.applications.delivery.results.input_counts import InputCounter, InputTally
 from pipeline.applications.delivery.results.output_counts import count_outputs
 from pipeline.applications.delivery.results.ranges import FaultKey
-from pipeline.applications.records.fates import (
-    ComparisonSign,
-    InputFate,
-    RecordFault,
-    Recount,
-)
+from pipeline.applications.records.fates import ComparisonSign, InputFate, RecordFault, Recount
 from pipeline.applications.records.request import LogWindow
 from pipeline.bronze.inputs.spark_checkpoint import SparkCheckpoint
 from pipeline.model.delivery import Delivery
