@@ -22,7 +22,6 @@ import yaml
 
 from pipeline.model.advice import Advice
 from pipeline.model.summary import BrokerDefect
-from pipeline.model.text import format_count
 from pipeline.replay.version_bounds import Leader, Version, VersionEvidence, format_version
 
 NEWEST_PATCHES = (
@@ -193,7 +192,7 @@ class Upgrade(NamedTuple):
         if not self.gained:
             return f"An upgrade to {self.release} adds no known defect."
         defects = " ".join(map(_describe_gain, self.gained))
-        count = format_count(len(self.gained), "known defect")
+        count = "1 known defect" if len(self.gained) == 1 else f"{len(self.gained)} known defects"
         return f"An upgrade to {self.release} can add {count}. {defects}"
 
 

@@ -21,6 +21,7 @@ from pipeline.bronze.coverage.replicas.missing_brokers import find_missing_broke
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.bronze.inputs.inventory import Plan, Skipped
 from pipeline.model.grouping import group_values
+from pipeline.model.keys import PartitionKey
 from pipeline.model.query import Query, Select
 from pipeline.model.summary import CoverageSummary, RemoteHistory, parse_summary
 from pipeline.model.text import format_count
@@ -146,7 +147,7 @@ def _select_missing_pieces(facts: ReadFiles) -> list[MissingPiece]:
 
     def is_needed(piece: MissingPiece) -> bool:
         """Another replica stands in for a cut one only if it reaches that one's high watermark."""
-        log = replayed.get((piece.copy, piece.topic, piece.partition))
+        log = replayed.get(PartitionKey(piece.copy, piece.topic, piece.partition))
         if log is None or log.log_dir == piece.log_dir_path:
             return log is not None
         high_watermarks = facts.plan.log_dir_by_path[piece.log_dir_path].high_watermarks

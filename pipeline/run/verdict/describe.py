@@ -41,13 +41,15 @@ def describe_run(
     if run.night and night:
         irregular = count_irregular_txns(facts)
         doubts += list_night_doubts(run.night, run.replicas, irregular, night["accepted_gaps"])
+    stored_doubts = store_doubts(doubts)
     states = extents.describe_detectors(facts, unmet_needs)
     described: RunFacts = {
         "run_id": run.run_id,
         "version": VERSION,
         "cluster_id": run.plan.cluster_id,
         "audit_scope": run.config.scope,
-        **store_doubts(doubts),
+        "doubts": stored_doubts["doubts"],
+        "could_not_judge": stored_doubts["could_not_judge"],
         "detectors": {code: state.text for code, state in states.items()},
         "detector_extents": {code: state.extent.value for code, state in states.items()},
         "unmet_needs": {code: reason for code, reason in unmet_needs.items() if reason},
