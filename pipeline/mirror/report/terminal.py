@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from itertools import zip_longest
 from typing import TYPE_CHECKING
 
-from rich.cells import cell_len, chop_cells
+from rich.cells import cell_len
 from rich.console import Console
+from rich.text import Text
 
 from pipeline.mirror.report import group_texts, texts
 from pipeline.mirror.stored_runs import StoredMirrorRun
@@ -164,7 +165,9 @@ def _print_grid(console: Console, grid: texts.Grid, limit: int | None = None) ->
         widths[widest] = max(widths[widest] - 1, 2)
     console.print()
     for row, note in zip_longest(rows, ["", *grid.notes][: len(rows)], fillvalue=""):
-        for pieces in zip_longest(*map(chop_cells, row, widths), fillvalue=""):
+        wrapped = (Text(cell).wrap(console, width) for cell, width in zip(row, widths))
+        for lines in zip_longest(*wrapped, fillvalue=Text()):
+            pieces = [line.plain.rstrip() for line in lines]
             cells = (
                 text.rjust(width)
                 if column in grid.numbers
