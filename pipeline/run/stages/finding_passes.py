@@ -45,6 +45,7 @@ def detect(
     facts: Facts, unmet_needs: UnmetNeeds, map_detectors: MapDetectors = map
 ) -> list[Finding]:
     """Returns what this run finds in its own input."""
+    # A finding without advice of its own gets that of its class.
     findings = finding_rows.run_detectors(facts, unmet_needs, map_detectors)
     # Drops findings about which another one says more.
     findings = mixed_epochs.drop_explained(facts, findings)
@@ -57,9 +58,10 @@ def detect(
 
 
 def _complete(facts: Facts, findings: list[Finding]) -> list[Finding]:
-    # Adds notes about unclean elections and known defects.
+    # Adds notes about unclean elections and known defects. It names no upgrade that the brokers have.
     findings = finding_rows.name_known_causes(facts, findings)
-    # These three add ranges, ids and evidence, and changes of the leader. They change no step.
+    # These three add ranges, ids and evidence, and changes of the leader. Of two findings with the same id, the more
+    # severe one stays, with its steps.
     findings = complete_ranges(facts, findings)
     findings = finding_rows.identify_findings(facts, findings)
     findings = add_leader_changes(facts, findings)

@@ -1,4 +1,4 @@
-"""Three of the four laws of proof, which hold for every class of finding. `test_any_clock.py` has the third.
+"""Three of the four laws of proof, which hold for all findings above info. `test_any_clock.py` has the third.
 
 Law 1: Less evidence gives no new proof.
 Law 2: A run that does not pass never passes with less evidence, if the input or an earlier run shows that it is less.
