@@ -108,7 +108,9 @@ def test_the_filter_prevents_all_duplicates(
     topic, rows = f"rides-{release}-{has_lost_offsets:d}", tmp_path / "rows"
     write = APPEND.format(file=str(rows))
     lab.ask.create(topic, 1)
-    loader, slow = (start_producer(lab, f"{topic}-{name}") for name in ("loader", "slow"))
+    loader = start_producer(lab, f"{topic}-loader")
+    # Its transaction stays open during three jobs and an audit.
+    slow = start_producer(lab, f"{topic}-slow", **{"transaction.timeout.ms": 600_000})
     commit_records(loader, topic, range(3))
     slow.begin_transaction()
     slow.produce(topic, b"record")
