@@ -33,7 +33,7 @@ def describe_run(run: kta.Run) -> dict[str, object]:
 def count_source_rows(spark: SparkSession) -> int | str:
     """Returns how many batches `kafka_segments` finds in a sample, or why it refuses."""
     try:
-        from pipeline.spark import source
+        from kafka_transaction_audit.pipeline.spark import source
     except kta.UsageError as error:
         return str(error)
     source.register(spark)

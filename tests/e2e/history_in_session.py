@@ -7,10 +7,14 @@ import sys
 from pathlib import Path
 from unittest.mock import patch
 
-from pipeline.applications.delivery.lake.table_history import TableHistory, read_history
-from pipeline.applications.delivery.lake.tables import open_table
-from pipeline.settings.applications import TableOutput
-from pipeline.spark import session
+from kafka_transaction_audit.pipeline.applications.delivery.lake import delta_log
+from kafka_transaction_audit.pipeline.applications.delivery.lake.table_history import (
+    TableHistory,
+    read_history,
+)
+from kafka_transaction_audit.pipeline.applications.delivery.lake.tables import open_table
+from kafka_transaction_audit.pipeline.settings.applications import TableOutput
+from kafka_transaction_audit.pipeline.spark import session
 
 
 def main(root: Path) -> None:
@@ -33,10 +37,7 @@ def main(root: Path) -> None:
     commit.write_text(commit.read_text().replace('"predicate"', '"something"'))
     commit.with_name(f".{commit.name}.crc").unlink(missing_ok=True)
     history = read("source")
-    with patch(
-        "pipeline.applications.delivery.lake.delta_log._find_folder",
-        return_value=str(root / "none"),
-    ):
+    with patch.object(delta_log, "_find_folder", return_value=str(root / "none")):
         described = read("source")
     assert (history.is_log_unread, described.is_log_unread) == (False, True)
     for own in (history, described):

@@ -8,10 +8,10 @@ import re
 import sys
 from pathlib import Path
 
+from kafka_transaction_audit.pipeline.spark.session import find_delta_jars
 from pyspark.sql import SparkSession
 
 import kafka_transaction_audit as kta
-from pipeline.spark.session import find_delta_jars
 
 
 def main(output: str, page: str) -> None:
