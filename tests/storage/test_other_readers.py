@@ -15,6 +15,7 @@ from pipeline.storage.tables import stored
 from pipeline.storage.tables.run_tables import RunTables
 from schemas import DOCUMENTED, bronze, get_physical_table, gold, silver
 from tests.spark.audits import run_audit
+from tests.support.other_engines import WITH_HISTORY
 from tests.support.recordings import recording
 from tests.support.table_pages import read_documented_columns
 
@@ -125,7 +126,9 @@ def test_one_call_registers_the_tables_in_a_catalog(spark, output, tmp_path):
     names = catalog.register_tables(spark, str(output), "audit")
     documented = {table.view_name for table in DOCUMENTED.values()}
     documented.remove("silver_progress")  # Only an incremental audit writes it.
-    assert set(names) == {"bronze_entry", *documented}
+    history_views = {table.history_view_name for table in WITH_HISTORY}
+    helpers = {"bronze_entry", "gold_history_part", "newest_history_part"}
+    assert set(names) == documented | history_views | helpers
     assert catalog.register_tables(spark, str(output), "audit") == names
     for table in (bronze.GROUP_METADATA, silver.LSO):
         rows = spark.table(f"audit.{table.view_name}").drop("run_id").toArrow()
