@@ -80,8 +80,9 @@ class Platform(NamedTuple):
         (folder / "cases.json").write_text(json.dumps(cases))
         program = shutil.copy(Path(__file__).with_name("audit_in_session.py"), folder)
         self.run(folder, self.python, program, "cases.json", "results.json")
-        # Advice names the command, which has another name in a clone than in the wheel.
+        # In advice, a clone and the wheel have other names for the command and for the pages of the manual.
         text = (folder / "results.json").read_text()
+        text = re.sub(r"`kafka-transaction-audit explain (docs/\S+)`", r"\1", text)
         return json.loads(text.replace("./spark-submit.sh", "kafka-transaction-audit"))
 
 
