@@ -11,6 +11,7 @@ from pipeline.storage.tables.spark_reader import make_local_frame
 from tests.applications.simulated import Broker, Producer
 from tests.spark.audits import run_audit
 from tests.support.builders import ABORT, Rec
+from tests.support.texts import has_facts
 
 ORDERS, INVOICES, LETTERS = ("orders", 0), ("invoices", 0), ("letters", 0)
 SENT = [f"ORD-{number}" for number in range(20)]
@@ -148,6 +149,17 @@ def test_a_source_that_has_lost_the_records_says_so(ask, shop, tmp_path, monkeyp
     assert list_results(ask(LOST, "--input", later)) == ["UNKNOWN"]
     printed = ask("--finding", shop.findings["billing", "lost"], "--input", later, exit_code=4)
     assert (printed.out, "orders-0" in printed.err) == ("", True)
+
+
+@pytest.mark.slow
+def test_a_topic_that_has_lost_records_is_not_said_to_lack_the_id(ask, shop, tmp_path, monkeypatch):
+    """Without the order and its invoice, only the table of `lake` has a sign of the id."""
+    monkeypatch.setitem(shop.broker.log_starts, ORDERS, 21)
+    monkeypatch.setitem(shop.broker.log_starts, INVOICES, 19)
+    printed = ask("ORD-1", "--input", shop.broker.write(tmp_path / "later"))
+    _, whole, partly = printed.out.split("Elsewhere")
+    assert ("letters" in whole, "orders" in whole) == (True, False)
+    assert has_facts(partly, "orders", 21)
 
 
 @pytest.mark.slow

@@ -105,6 +105,15 @@ def test_a_source_that_cannot_be_read_does_not_look_clean(shop, spark):
     assert list_results(opened.trace("fine")) == ["UNKNOWN", "ARRIVED", "ARRIVED"]
 
 
+def test_a_send_is_not_called_pending_if_its_topic_cannot_be_read(shop, tmp_path):
+    logs = shop.orders.broker.write(tmp_path / "logs")
+    for segment in logs.rglob("orders-0/*.log"):
+        segment.write_bytes(segment.read_bytes()[:-10])
+    answer = shop.run.trace("new", logs)
+    assert set(list_results(answer)) == {"UNKNOWN"}
+    assert "damaged" in str(answer)
+
+
 def test_the_ids_of_a_loss_come_from_the_source(shop, capsys):
     assert list_ids(shop, capsys, 0) == ["cut-1", "cut-2"]
 

@@ -10,7 +10,7 @@ from pipeline.applications.detectors.delivery import LOST
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
 from pipeline.repair.trace.pipelines import judge_pipeline
-from pipeline.repair.trace.places import describe_topic, has_gaps
+from pipeline.repair.trace.places import describe_topic, has_gaps, list_gaps
 from pipeline.repair.trace.producers import describe_sends, judge_producer
 from pipeline.repair.trace.search import Sightings, Sources
 from pipeline.report.words import join_some
@@ -63,7 +63,7 @@ def _judge(
 def _describe_places(
     sources: Sources, sightings: Sightings, entries: Sequence[DeclaredApplication]
 ) -> Iterator[Fact]:
-    """Describes the sources and topics of these applications. All other places that lack the id share one line."""
+    """Describes the sources and topics of these applications. All other places are only named."""
     own_topics = (
         topic
         for entry in entries
@@ -75,18 +75,26 @@ def _describe_places(
     for topic in topics:
         yield from describe_topic(sources, sightings, topic)
     keys = {entry.key for entry in entries}
-    others = [topic for topic in sources.identities if topic not in topics]
+    gaps = {
+        topic: list_gaps(sources, sightings, topic)
+        for topic in sources.identities
+        if topic not in topics
+    }
+    others = [topic for topic in gaps if not gaps[topic]]
     others += [
         key[1] for key, rows in sightings.tables.items() if key not in keys and not rows.problem
     ]
     others += [
         f"the sends of {key[0]}"
         for key, source in sightings.sent.items()
-        if key not in keys and not source.sends
+        if key not in keys and not source.sends and not source.problem
     ]
     if others:
         text = f"These were searched too, and do not have it: {join_some(list(dict.fromkeys(others)), '; ')}."
         yield Fact("Elsewhere", text, "elsewhere")
+    if partly_searched := [topic for topic in gaps if gaps[topic]]:
+        text = f"These could not be searched in full, so they may have had it: {join_some(partly_searched, '; ')}."
+        yield Fact("Elsewhere", " ".join([text, *gaps[partly_searched[0]]]), "partly_searched")
 
 
 def _sort_by_flow(sources: Sources) -> list[DeclaredApplication]:

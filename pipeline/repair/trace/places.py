@@ -49,7 +49,8 @@ def list_gaps(sources: Sources, sightings: Sightings, topic: str) -> list[str]:
         gaps.append(f"The audit may not have read all of {join_some(unread)}.")
     if gone_count := sum(_count_gone(sources.copy, log) for log in logs):
         gaps.append(
-            f"{topic} no longer has {format_count(gone_count, 'offset')}, as after retention or compaction."
+            f"{format_count(gone_count, 'offset')} of {topic} cannot be read. Retention, compaction or a damaged "
+            "file can cause that, and an audit of the same logs names each damaged file."
         )
     if unreadable := [log for log in logs if log.unreadable_count]:
         count = format_count(sum(log.unreadable_count for log in unreadable), "record")

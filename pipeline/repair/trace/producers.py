@@ -218,11 +218,11 @@ def _judge_missing(
     if is_waiting:
         return Fact(Word.PENDING, f"{text} When the audit ran, its relay had not yet reached it.")
     due_ms = delivery.copied_ms - entry.max_delay
-    if source.has_time_zone and all((send.sent_ms or 0) > due_ms for send in sends):
-        return Fact(Word.PENDING, f"{text} When the audit ran, it was not yet due.")
     reason = "It may not have been due, or be older than the topic, or newer than the audit."
     if has_gaps(sources, sightings, entry.output_topics):
         reason = "Not all records could be searched, so it may have arrived."
+    elif source.has_time_zone and all((send.sent_ms or 0) > due_ms for send in sends):
+        return Fact(Word.PENDING, f"{text} When the audit ran, it was not yet due.")
     return Fact(Word.UNKNOWN, f"{text} The audit reports no loss. {reason}", "no_finding")
 
 
