@@ -117,6 +117,16 @@ def test_the_input_includes_what_an_earlier_checkpoint_has_passed(tmp_path):
     assert flow.format_records() == "at least 1,804 records"
 
 
+def test_an_output_topic_includes_the_outputs_of_pending_records(tmp_path):
+    relay = {"group_id": "relay", "output": "copies", "is_table": False, "table_version": None}
+    item = count_delivery(0, 0, output_matched_count=12, **relay)
+    root = write_run(tmp_path)
+    stored.replace_rows([[*map(item.get, DELIVERY.names)]], DELIVERY, root, RUN_ID)
+    entry = Config(applications=DECLARED).applications[1].model_dump(mode="json")
+    (flow,) = read_views(root, about=summary(declared_applications=[entry]))["relay"].outputs
+    assert flow.format_records() == "at least 12 records"
+
+
 def test_the_gauges(output):
     metrics = parse_metrics(read_file(output, "metrics.prom"))
     expected = {

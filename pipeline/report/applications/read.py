@@ -620,10 +620,9 @@ def _add_declared_outputs(flows: list[Flow], deliveries: Sequence[Delivery]) -> 
 def _count_output(delivery: Delivery) -> tuple[int | None, bool]:
     """Returns the size of an output, and whether it is exact. Each run reads a whole table, but not a whole topic."""
     totals = delivery.latest
-    if delivery.is_table and totals.output_count is not None:
-        return totals.output_count, totals.is_complete
-    has_surplus = any(map(totals.counts.get, ("repeated", "aborted", "unexpected")))
-    return totals.counts.get("arrived"), totals.is_all_compared and not has_surplus
+    if totals.output_count is None:
+        return totals.counts.get("arrived"), False
+    return totals.output_count, delivery.is_table and totals.is_complete
 
 
 def _list_topics(flows: Sequence[Flow]) -> list[str]:

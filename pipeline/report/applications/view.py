@@ -60,7 +60,7 @@ class Flow(NamedTuple):
         lag_count: Readable records that an input has left. None is unknown, or an output.
         is_table: `topic` is the path or name of a table.
         is_only_declared: No commit shows this topic. An input counts its due records, an output topic those that
-            arrived, and a table its rows, without those of other topics.
+            the comparison has read, and a table its rows, without those of other topics.
         is_sends: It is the table or file in which a producer lists its sends.
     """
 
