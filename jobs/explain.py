@@ -52,6 +52,7 @@ _MAX_NAME_WORDS = 2
 LINK = re.compile(r"\[([^\[\]]+)\]\(\S+?\)")
 _PAGE_ADDRESS = re.compile(r"[\w./-]{1,200}\.md(#[\w-]*)?|(docs|\.\./examples)/[\w./-]{0,200}")
 """A tool such as kafka-transactions.sh is no page, so an example needs its folder."""
+_FINDING_ID = re.compile(r"[0-9a-f]{8,64}")
 _ITEM = re.compile(r"\n(?=\* |\d\. )")
 
 
@@ -75,6 +76,10 @@ def run(name: str | None) -> int:
     quoted = sanitise(name[:WIDTH])
     if len(name) > WIDTH:
         quoted += "..."
+    if _FINDING_ID.fullmatch(name.strip()):
+        raise UsageError(
+            f"'{quoted}' looks like the id of a finding. To see that finding, run show {quoted}"
+        )
     is_exception = name.strip().endswith(("Exception", "Error"))
     if is_exception or is_log_line(name) or len(name.split()) > _MAX_NAME_WORDS:
         check = advise_record_check()
@@ -87,9 +92,9 @@ def run(name: str | None) -> int:
 
 
 def _print_manual_page(address: str) -> None:
-    """Prints a page, or the file of an example as it is."""
+    """Prints a page or one of its sections, or the file of an example as it is."""
     # It imports Rich, which the other answers need not wait for.
-    from pipeline.report.manual_page import render_manual_page
+    from pipeline.report.manual_page import render_manual_page, select_section
 
     page = find_page(address)
     if page is None:
@@ -98,7 +103,9 @@ def _print_manual_page(address: str) -> None:
             f"the manual has no page '{sanitise(address)}'{hint}. Run explain docs/index.md to see its contents"
         )
     text = page.read_text(encoding="utf-8")
-    print(render_manual_page(text, WIDTH) if page.suffix == ".md" else text)
+    if page.suffix == ".md":
+        text = render_manual_page(select_section(text, address.partition("#")[2]), WIDTH)
+    print(text)
     print(f"\nThis page is the file {sanitise(str(page))}")
 
 
@@ -209,9 +216,11 @@ def _print_symptom(symptom: Symptom) -> None:
 
 
 def _suggest_name(word: str, label: str) -> str:
-    """Suggests a class of that detector, a detector with that word in its name, or a similar name."""
+    """Suggests a class of that detector, a guide or a detector with that word in its name, or a similar name."""
     if word in PAGES:
         return suggest_nearest(label, [entry.name for entry in CLASSES[word]])
+    if f"guides/{word}.md" in list_pages():
+        return f". To read the guide of that name, run explain docs/guides/{word}.md"
     codes = [code for code in PAGES if word and word in code]
     names = [*PAGES, *(entry.name for classes in CLASSES.values() for entry in classes)]
     hint = f" (did you mean {codes[0]!r}?)" if codes else suggest_nearest(word, names)

@@ -125,7 +125,7 @@ COMMANDS = {
         },
     ),
     "explain": Help(
-        "Explain a finding, an exception or a symptom.",
+        "Explain a kind of finding, an exception or a symptom.",
         "If NAME is a detector or a class of findings, this command prints what Kafka guarantees, what the detector "
         "checks, when the same pattern is normal, and what would prove a finding wrong. If NAME is an exception of a "
         "Kafka client, or a log line that contains one, it says what that means for your records. If NAME is a "

@@ -15,6 +15,7 @@ from rich.text import Text
 
 _CODE_IN_LIST = re.compile(r"^ +```.*?^ +```", re.MULTILINE | re.DOTALL)
 """Such a block is moved out of its list, in which its long lines would be cut off."""
+_NOT_IN_ANCHOR = re.compile(r"[^\w -]")
 
 
 class _Heading(Heading):
@@ -55,10 +56,31 @@ class _Page(Markdown):
     }
 
 
+def select_section(markdown: str, anchor: str) -> str:
+    """Returns the section that a link names after its `#`, or the whole page if it has no such section."""
+    lines = markdown.splitlines()
+    headings = [
+        (token.map[0], token.tag)
+        for token in Markdown(markdown).parsed
+        if token.type == "heading_open" and token.map
+    ]
+    for start, tag in headings:
+        if "-".join(_NOT_IN_ANCHOR.sub("", lines[start]).lower().split()) == anchor:
+            ends = (line for line, other in headings if line > start and other <= tag)
+            return "\n".join(lines[start : next(ends, None)])
+    return markdown
+
+
 def render_manual_page(markdown: str, width: int) -> str:
     """Returns plain text. A link is followed by its address, which `explain` also takes."""
     markdown = _CODE_IN_LIST.sub(lambda block: dedent(block[0]), markdown)
+    page = _Page(markdown, hyperlinks=False)
+    for block in page.parsed:
+        for token in block.children or []:
+            if token.type == "code_inline":
+                # Without its marks, a setting such as `by` would read as a word of the sentence.
+                token.content = f"`{token.content}`"
     text = io.StringIO()
     console = Console(file=text, width=width, color_system=None, force_jupyter=False)
-    console.print(_Page(markdown, hyperlinks=False), crop=False)
+    console.print(page, crop=False)
     return "\n".join(map(str.rstrip, text.getvalue().splitlines())).strip("\n")

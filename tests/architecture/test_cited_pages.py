@@ -60,6 +60,27 @@ def test_explain_prints_a_page(address, capsys):
     assert capsys.readouterr().out.startswith(f"{title}\n===")
 
 
+def test_explain_prints_only_the_section_that_a_link_names(capsys):
+    assert cli.run(["explain", "../reference/commands.md#explain"]) == 0
+    printed = capsys.readouterr().out
+    assert re.findall(r"^(.+)\n[-=]+$", printed, re.MULTILINE) == ["explain"]
+    assert "explain docs/guides/abort.md" in printed  # It follows comments that look like headings.
+
+
+def test_a_page_keeps_the_marks_of_code():
+    markdown = "Set `by`.\n\n| Name |\n|---|\n| `where` |"
+    assert re.findall("`(.*?)`", render_manual_page(markdown, 80)) == ["by", "where"]
+
+
+@pytest.mark.parametrize(
+    ("name", "command"),
+    [("595e46fca92b", "show 595e46fca92b"), ("publish", "explain docs/guides/publish.md")],
+)
+def test_explain_names_the_command_for_a_finding_or_a_guide(name, command, capsys):
+    assert cli.run(["explain", name]) == 2
+    assert command in " ".join(capsys.readouterr().err.split())
+
+
 @pytest.mark.slow
 def test_each_page_fits_the_terminal_and_keeps_its_commands_whole():
     for file in DOCS.rglob("*.md"):

@@ -267,6 +267,8 @@ symptoms:
       - *show_record
       - text: 'If you do not know its offset, ask for the producer. The answer lists its aborted transactions:'
         command: show TRANSACTIONAL_ID
+      - text: 'If you know its id, and have declared your applications as `explain docs/guides/trace.md` shows, follow it:'
+        command: trace ID
 
   - name: acknowledged send is missing
     phrases:
