@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
 PAGE = DOCS / "guides/sql.md"
+MAX_ROWS = 1_000_000
 _SAMPLE_ID = "payment-service-2"
 _QUERY = re.compile(r"^## (\d+)\. .*?^```sql\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _TITLE = re.compile(r"^## (\d+)\. (.+)", re.MULTILINE)
@@ -126,7 +127,7 @@ def resolve_question(question: str) -> str:
     if not question.isdecimal():
         return question
     queries = read_queries()
-    if int(question) not in queries:
+    if question.lstrip("0") not in map(str, queries):
         raise UsageError(
             f"the questions have the numbers 1 to {max(queries)}. To list them, run `sql` without a question."
         )
@@ -222,7 +223,18 @@ def open_query(
 def collect_cells(spark: SparkSession, query: str, **values: object) -> list[list[str]]:
     """Returns the names of the columns, then the rows as texts."""
     with open_query(spark, query, values) as frame:
-        return [list(map(format_cell, row)) for row in (frame.columns, *frame.collect())]
+        rows = frame.limit(MAX_ROWS + 1).collect()
+    check_row_count(len(rows))
+    return [list(map(format_cell, row)) for row in (frame.columns, *rows)]
+
+
+def check_row_count(count: int) -> None:
+    """Refuses a result that is too large for the driver's memory."""
+    if count > MAX_ROWS:
+        raise UsageError(
+            f"the result has more than {MAX_ROWS:,} rows. Select fewer rows, or use run.spark.sql(...) in Python to "
+            "get a Spark DataFrame."
+        )
 
 
 def format_table(cells: list[list[str]]) -> list[str]:

@@ -76,7 +76,6 @@ if TYPE_CHECKING:
 
 Place = str | os.PathLike[str]
 RunT = TypeVar("RunT", bound="Run")
-MAX_ROWS = 1_000_000
 _MAX_TRIED_PROBLEMS = 10
 
 
@@ -211,7 +210,7 @@ class Run(AuditedLogs):
         table = _get_table(name)
         tables = self._open_tables(table.view_name)
         values = {column: _to_plain(value) for column, value in equal_to.items()}
-        if (stored_rows := read_small_table(table, tables, values, MAX_ROWS)) is not None:
+        if (stored_rows := read_small_table(table, tables, values, sql_job.MAX_ROWS)) is not None:
             return convert_rows(stored_rows)
         with sql_job.explain_errors():
             rows = views.view(self._session.start(), table, tables)
@@ -684,10 +683,6 @@ def _to_plain(value: Any) -> Any:
 
 
 def _collect(rows: DataFrame) -> Rows:
-    table = collect_arrow(rows.limit(MAX_ROWS + 1))
-    if len(table) > MAX_ROWS:
-        raise UsageError(
-            f"the result has more than {MAX_ROWS:,} rows. Select fewer rows, or use run.spark.sql(...) to get a "
-            "Spark DataFrame."
-        )
+    table = collect_arrow(rows.limit(sql_job.MAX_ROWS + 1))
+    sql_job.check_row_count(len(table))
     return convert_rows(table)

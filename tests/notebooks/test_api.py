@@ -127,7 +127,7 @@ def test_a_stored_run(output, monkeypatch):
     steps = run.sql(10, transactional_id="h-ok")
     assert (set(steps.transactional_id), steps.state_name[0]) == ({"h-ok"}, "Empty")
     assert run.sql(13, at="2001-01-01 00:00:00Z").empty
-    monkeypatch.setattr(runs, "MAX_ROWS", 2)
+    monkeypatch.setattr("jobs.sql.MAX_ROWS", 2)
     with pytest.raises(kta.UsageError, match=" 2 "):
         run.sql(1)
 

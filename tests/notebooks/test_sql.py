@@ -129,3 +129,16 @@ def test_an_unknown_name_leads_to_a_query_that_lists_the_names(
         sql.collect_cells(spark, query)
     listing = str(raised.value).split('"')[-2]
     assert any(name in row for row in sql.collect_cells(spark, listing))
+
+
+def test_a_result_with_too_many_rows_is_refused(spark, monkeypatch):
+    monkeypatch.setattr(sql, "MAX_ROWS", 2)
+    assert sql.collect_cells(spark, "select * from range(2)") == [["id"], ["0"], ["1"]]
+    with pytest.raises(UsageError, match="2 rows"):
+        sql.collect_cells(spark, "select * from range(1000000000000)")
+
+
+@pytest.mark.parametrize("number", ["0", "99", "9" * 5000], ids=["zero", "high", "long"])
+def test_a_number_without_a_question_is_refused(number):
+    with pytest.raises(UsageError, match="1 to"):
+        sql.resolve_question(number)
