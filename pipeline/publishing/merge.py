@@ -17,7 +17,7 @@ from pyspark.sql import functions as F
 
 from pipeline.model.attempts import retry
 from pipeline.publishing.rows import PRESENT, Publication, Row
-from pipeline.publishing.target import TargetTable, format_ddl, open_tables
+from pipeline.publishing.target import FolderNotEmpty, TargetTable, format_ddl, open_tables
 from pipeline.settings.values import quote_name
 from pipeline.spark_compat import create_frame
 from pipeline.storage.arrow import parse_ddl
@@ -42,9 +42,13 @@ def publish(spark: SparkSession, target: str, publication: Publication) -> str |
     """
     return retry(
         lambda: _merge_tables(open_tables(spark, target), publication),
-        may_pass=lambda error: any(error_class in str(error) for error_class in _CONFLICTS),
+        may_pass=_may_be_conflict,
         pauses_s=_PAUSES_S,
     )
+
+
+def _may_be_conflict(error: Exception) -> bool:
+    return isinstance(error, FolderNotEmpty) or any(name in str(error) for name in _CONFLICTS)
 
 
 def _merge_tables(

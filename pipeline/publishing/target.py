@@ -27,6 +27,10 @@ _NO_TABLE = ("DELTA_TABLE_ONLY_OPERATION", "DELTA_MISSING_DELTA_TABLE", "PATH_NO
 """The error classes for a folder that holds no Delta table."""
 
 
+class FolderNotEmpty(AuditError):
+    """A table's folder holds something, but no table. That also shows while another driver creates the table."""
+
+
 class TargetTable(NamedTuple):
     """One of the tables of a target."""
 
@@ -48,7 +52,7 @@ class TargetTable(NamedTuple):
         return self.spark.table(self.sql_name)
 
     def exists(self) -> bool:
-        """A folder with other files is no table. Delta refuses to create one there."""
+        """A folder with other files is no table."""
         if not self.path:
             return self.spark.catalog.tableExists(self.sql_name)
         if not session.is_connect(self.spark):
@@ -84,6 +88,7 @@ def open_tables(spark: SparkSession, target: str) -> dict[PublishedTable, Target
 
     Raises:
         AuditError: One of the names belongs to another table. Nothing was changed then.
+        FolderNotEmpty: A table could not be created. The others may have been created, without rows.
     """
     tables = {table: TargetTable(spark, target, table) for table in published.TABLES}
     existing = [table for table in tables if tables[table].exists()]
@@ -94,18 +99,28 @@ def open_tables(spark: SparkSession, target: str) -> dict[PublishedTable, Target
         if not spark.catalog.databaseExists(quote_parts(target)):
             spark.sql(f"CREATE SCHEMA IF NOT EXISTS {quote_parts(target)}")
     for table, stored in tables.items():
-        name = stored.sql_name
         if table not in existing:
-            spark.sql(
-                f"CREATE TABLE IF NOT EXISTS {name} ({format_ddl(table.columns)}) USING delta "
-                "PARTITIONED BY (cluster_id) "
-                f"TBLPROPERTIES ('delta.enableChangeDataFeed' = 'true', '{MARK}' = '{table.name}')"
-            )
+            _create(stored)
         else:
             names = stored.read().columns
             if missing := [column for column in table.columns if column.name not in names]:
-                spark.sql(f"ALTER TABLE {name} ADD COLUMNS ({format_ddl(missing)})")
+                spark.sql(f"ALTER TABLE {stored.sql_name} ADD COLUMNS ({format_ddl(missing)})")
     return tables
+
+
+def _create(stored: TargetTable) -> None:
+    table = stored.declaration
+    stored.spark.sql(
+        f"CREATE TABLE IF NOT EXISTS {stored.sql_name} ({format_ddl(table.columns)}) USING delta "
+        "PARTITIONED BY (cluster_id) "
+        f"TBLPROPERTIES ('delta.enableChangeDataFeed' = 'true', '{MARK}' = '{table.name}')"
+    )
+    # For IF NOT EXISTS, Delta takes any folder that is not empty for a table (`SupportsPathIdentifier`).
+    if stored.path and not stored.exists():
+        raise FolderNotEmpty(
+            f"the folder {table.name} of the target is not empty, but holds no Delta table. It may hold other files, "
+            "or the rest of a first publication that was killed. Move that folder, or choose another target"
+        )
 
 
 def format_ddl(columns: Iterable[Column]) -> str:

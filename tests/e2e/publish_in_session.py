@@ -23,15 +23,19 @@ def main(output: str, page: str) -> None:
     settings["spark.databricks.delta.snapshotPartitions"] = "1"
     spark = SparkSession.builder.master("local[2]").config(map=settings).getOrCreate()
 
-    def publish_and_alert(run_id: str) -> list[str]:
-        kta.open_run(output, run_id, spark=spark).publish("kafka_audit")
+    def run_alert(program: str) -> list[str]:
         alerts: list[str] = []
-        program = list_blocks("python")[0].replace("/checkpoints", os.getcwd())
+        program = re.sub("/checkpoints|/path/to", os.getcwd(), program)
         exec(program, {"spark": spark, "print": lambda *words: alerts.append(words[1])})
         return sorted(alerts)
 
+    def publish_and_alert(run_id: str) -> list[str]:
+        kta.open_run(output, run_id, spark=spark).publish("kafka_audit")
+        return run_alert(list_blocks("python")[0])
+
     grave = kta.open_run(output, "monday").findings.query("severity in ('critical', 'major')")
-    assert publish_and_alert("monday") == sorted(grave.finding_id.str[:8]) != []
+    grave_ids = sorted(grave.finding_id.str[:8])
+    assert publish_and_alert("monday") == grave_ids != []
     assert publish_and_alert("tuesday") == []
     runs, findings, hours, latencies = (spark.sql(query).collect() for query in list_blocks("sql"))
     assert [(row.run_id, row.verdict) for row in runs] == [("tuesday", "failed")]
@@ -40,6 +44,12 @@ def main(output: str, page: str) -> None:
     commits = kta.open_run(output, "monday").table("gold.metric", name="transactions_committed")
     assert sum(row.commits for row in hours) == commits.value.sum() > 0
     assert latencies
+
+    # The page says how to change the alert for a folder.
+    (for_folder,) = re.findall(r"call `(\.load\(.*?\))` instead of `(.*?)`", Path(page).read_text())
+    kta.open_run(output, "monday", spark=spark).publish(f"{os.getcwd()}/lakehouse")
+    program = list_blocks("python")[0].replace(*reversed(for_folder))
+    assert run_alert(program.replace("kafka-audit", "of-folder")) == grave_ids
 
 
 if __name__ == "__main__":

@@ -127,6 +127,21 @@ def test_a_foreign_table_fails_the_command_but_not_the_audit(tmp_path, capsys, m
     assert str(tmp_path) not in text
 
 
+def test_a_folder_without_a_table_is_named_before_any_row_is_written(spark, tmp_path, monkeypatch):
+    """A kill can leave an empty `_delta_log`."""
+    monkeypatch.setattr(merge, "_PAUSES_S", ())
+    lake, output = tmp_path / "lake", store_night(tmp_path / "out", 1, {})
+    (lake / "metric" / "_delta_log").mkdir(parents=True)
+    (lake / "metric" / "notes.txt").write_text("ours")
+    for leftover in ("notes.txt", "_delta_log"):
+        with pytest.raises(NotPublished, match="folder metric"):
+            publish_stored(output, None, str(lake), spark)
+        assert not list(lake.rglob("*.parquet"))
+        (lake / "metric" / leftover).rename(tmp_path / leftover)
+    publish_stored(output, None, str(lake), spark)
+    assert len(read(lake, "run")) == 1
+
+
 def test_what_is_refused_before_the_logs_are_read(tmp_path, capsys):
     partition = next(SAMPLES["hanging"].rglob("h-topic-0"))
     (tmp_path / "logs" / partition.name).mkdir(parents=True)
