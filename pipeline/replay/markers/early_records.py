@@ -7,7 +7,9 @@ A timestamp within that transaction is not enough of a sign, because Kafka Strea
 input. So it needs one of these beside it:
 
 * The timestamp is a broker's.
-* The partition's leader changed before the marker, as it does whenever a marker is skipped or truncated.
+* The partition's leader changed before the marker, as it does whenever a marker is skipped or truncated. But a leader
+  also changes in a healthy cluster. So this does not count if the producer's later records are stamped as early,
+  although the markers before them are there.
 * The log is whole, and the records begin at sequence 0. So their epoch has not written to an earlier topic. A commit
   rarely writes nothing, so for a commit the timestamp may then also be older, as in a backfill.
 """
@@ -21,7 +23,7 @@ import numpy as np
 from pipeline.replay.columns import group_row_numbers, is_one_of
 from pipeline.replay.markers.alignment import COMMIT
 from pipeline.replay.markers.expected_markers import ExpectedMarker
-from pipeline.replay.markers.intervals import NONE
+from pipeline.replay.markers.intervals import NONE, take_or_none
 from pipeline.replay.markers.labels import MarkerStatus, MissingSign
 from pipeline.replay.markers.partition import PartitionHistory
 
@@ -32,6 +34,7 @@ class FirstRecords(NamedTuple):
     Attributes:
         epoch, timestamp_ms: The lowest of their batches.
         begins_epoch: They begin at sequence 0.
+        stamps_old_times: Later records of the producer are stamped before the end of the transaction before theirs.
     """
 
     epoch: int
@@ -41,6 +44,7 @@ class FirstRecords(NamedTuple):
     has_leader_changed: bool
     begins_epoch: bool
     is_log_whole: bool
+    stamps_old_times: bool
 
     def suggest_lost_marker(self, txn: ExpectedMarker, skew_ms: int) -> bool:
         """Whether they seem to be the records of a transaction that was complete before their marker."""
@@ -55,7 +59,8 @@ class FirstRecords(NamedTuple):
             return True
         is_within = (txn.start_ms or txn.added_ms) - skew_ms <= self.timestamp_ms
         is_surely_earlier = self.has_broker_time and self.timestamp_ms < txn.prepare_ms - skew_ms
-        return is_within and (is_surely_earlier or self.has_leader_changed or is_first_write)
+        fits_election = self.has_leader_changed and not self.stamps_old_times
+        return is_within and (is_surely_earlier or fits_election or is_first_write)
 
 
 def find_early_records(partition: PartitionHistory) -> None:
@@ -97,4 +102,19 @@ def _describe_first_records(partition: PartitionHistory, txn: int) -> FirstRecor
         has_leader_changed=0 <= txns.first_leader_epoch[txn] < txns.marker_leader_epoch[txn],
         begins_epoch=txns.first_sequence[txn] == 0 and not partition.is_offsets,
         is_log_whole=partition.coverage.history_start_offset == 0,
+        stamps_old_times=_stamps_old_times(partition, txn),
     )
+
+
+def _stamps_old_times(partition: PartitionHistory, first_txn: int) -> bool:
+    """Takes the first partition transaction of a producer. Its others follow that one."""
+    txns = partition.txns
+    end = txns.producer_id.searchsorted(txns.producer_id[first_txn], "right")
+    later = np.arange(first_txn + 1, end)
+    later = later[
+        (txns.first_timestamp_ms[later] != NONE) & (txns.marker_offset[later - 1] != NONE)
+    ]
+    previous_markers = partition.markers.offset.searchsorted(txns.marker_offset[later - 1])
+    previous_txns = partition.alignment.matches[previous_markers]
+    decided_ms = take_or_none(partition.expected.prepare_ms, previous_txns)
+    return bool((txns.first_timestamp_ms[later] < decided_ms).any())
