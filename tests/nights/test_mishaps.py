@@ -162,7 +162,7 @@ def test_the_history_views_follow_the_newest_run(spark, output, tmp_path, run_id
         assert all(assert_view_is_table(query, run, table) for table in WITH_HISTORY)
 
 
-def test_no_run_counts_more_than_the_full_audit_and_the_last_night_counts_all(output):
+def test_no_run_counts_more_than_the_full_audit_and_a_night_counts_its_whole_hour(output):
     def read_counts(run_id):
         rows = RunTables(output, run_id).read(gold.METRIC).to_pylist()
         return {
@@ -172,7 +172,10 @@ def test_no_run_counts_more_than_the_full_audit_and_the_last_night_counts_all(ou
     highest = find_highest_counts(output)
     assert highest.items() <= read_counts("full").items()
     commits = {key: count for key, count in highest.items() if key[0] == "transactions_committed"}
-    assert commits.items() <= read_counts("last").items()
+    assert commits.items() <= read_counts("returned").items()
+    assert commits.items() <= read_counts("read-all").items()
+    # The last night finds no new batch, so it has no hour to count.
+    assert not commits.keys() & read_counts("last").keys()
 
 
 def test_a_full_read_stands_in_for_the_nights_that_have_expired(output, tmp_path):
