@@ -8,6 +8,7 @@
 # make docs        the pages of docs as a site in build/site
 # make lint        format, style, types, layers
 SHELL := bash
+PYTHON_VERSION := $(shell cat .python-version)
 PYTHON := .venv/bin/python
 PYTEST := $(PYTHON) -m pytest --numprocesses 2 --dist loadgroup --no-loadscope-reorder --slowest-modules 20
 export PYTHONPATH := $(CURDIR)
@@ -16,9 +17,9 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: setup test test-long test-fast test-full fuzz reliability lint format notebooks docs
 
 setup:
-	@for python in "$${PYTHON_FOR_SETUP:-python3}" python3.14 python3.13 python3.12 python3.11; do \
-	  "$$python" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null && \
-	  exec "$$python" -m jobs.set_up --dev; done; echo "Python 3.11 to 3.14 is needed" >&2; exit 2
+	@for python in "$${PYTHON_FOR_SETUP:-python3}" python$(PYTHON_VERSION); do \
+	  [[ $$("$$python" --version 2>&1) == "Python $(PYTHON_VERSION)."* ]] && \
+	  exec "$$python" -m jobs.set_up --dev; done; echo "Python $(PYTHON_VERSION) is needed" >&2; exit 2
 
 # `make test test-long` is one run of pytest, so that the two share their Spark sessions and audits.
 ifeq ($(sort $(filter test test-long,$(MAKECMDGOALS))),test test-long)

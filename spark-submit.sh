@@ -13,15 +13,15 @@ case "$0" in
 esac
 
 find_python() {
-    local candidate
-    for candidate in "${PYTHON:-}" python3 python3.14 python3.13 python3.12 python3.11; do
-        if [[ -n "$candidate" ]] &&
-            "$candidate" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' >/dev/null 2>&1; then
+    local candidate version
+    read -r version <"$root/.python-version"
+    for candidate in "${PYTHON:-}" python3 "python$version"; do
+        if [[ -n "$candidate" && "$("$candidate" --version 2>&1)" == "Python $version."* ]]; then
             printf '%s\n' "$candidate"
             return
         fi
     done
-    echo "error: Python 3.11 to 3.14 is needed: none on PATH; install it or set PYTHON" >&2
+    echo "error: Python $version is needed, and is not on PATH. Install it, or set PYTHON." >&2
     exit 2
 }
 

@@ -78,7 +78,7 @@ def _sample_session(session: int) -> Iterator[tuple[int, ProcessUsage]]:
             name, _, figures = (folder / "stat").read_text().rpartition(")")
             peak = (folder / "status").read_text().partition("VmHWM:")[2].split()
             is_worker = os.getpgid(int(folder.name)) != session
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue  # It has just ended.
         if peak:
             role = "jvm" if name.endswith("java") else "worker" if is_worker else "driver"

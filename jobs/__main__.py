@@ -55,7 +55,7 @@ def main() -> int:
     except BrokenPipeError:
         # The reader closed the pipe. That is not an error, and a verdict that was reached remains the exit code.
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
-    except (Exception, SystemExit):
+    except Exception, SystemExit:
         # A library that ends the process must not decide the exit code.
         import traceback
 

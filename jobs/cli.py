@@ -399,7 +399,7 @@ def run(arguments: Sequence[str]) -> int:
     except OSError as error:  # For example, the user may not read the output.
         message = f"the command could not finish: {find_root_cause(error)}"
         code = 4
-    except (click.Abort, KeyboardInterrupt):
+    except click.Abort, KeyboardInterrupt:
         message = "the command was interrupted. To continue, run the same command again."
         code = 4
     print_message("error", message, arguments)

@@ -115,7 +115,7 @@ def describe_holder(output: str) -> str:
     try:
         with open(store.join(output, HOLDER_NAME), "rb") as file:
             return sanitise(_HOLDER.format(**json.loads(file.read(_MAX_HOLDER_BYTES))))
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return "another run"
 
 

@@ -16,10 +16,8 @@ from zipimport import zipimporter
 
 def main() -> int:
     """Run the command line and return its exit code."""
-    if not (3, 11) <= sys.version_info < (3, 15):  # pip has not checked the Python of a cluster.
-        return _refuse(
-            f"Python 3.11 to 3.14 is needed, but {sys.executable} is {sys.version.split()[0]}"
-        )
+    if sys.version_info[:2] != (3, 14):  # pip has not checked the Python of a cluster.
+        return _refuse(f"Python 3.14 is needed, but {sys.executable} is {sys.version.split()[0]}")
     package = find_spec("kafka_transaction_audit")
     if package is None:
         return _refuse(

@@ -38,8 +38,7 @@ def check_package() -> None:
     try:
         import_module("delta.tables")
     except ImportError as error:
-        release = read_release()
-        _, version = choose_delta_jar(release, "4.0.1" if release == (4, 0) else None)
+        _, version = choose_delta_jar(read_release(), None)
         raise UnsupportedEnvironment(
             f"publishing needs the package delta-spark ({error}). To install it, run: "
             f"pip install delta-spark=={version}"

@@ -1,6 +1,6 @@
 """Sets up the environment of a clone, as far as a command needs it.
 
-This runs on any supported Python with nothing installed. `spark-submit.sh` calls it when the stamp in `.venv` does not
+This runs with nothing installed. `spark-submit.sh` calls it when the stamp in `.venv` does not
 match `setup.cfg` and `constraints.txt`, or does not cover the command. `complete_environment` adds what pip cannot
 install, and is also the command `set-up` of an installed wheel.
 
@@ -17,6 +17,7 @@ import fcntl
 import os
 import subprocess
 import sys
+import sysconfig
 import tempfile
 from collections.abc import Sequence
 from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
@@ -37,8 +38,6 @@ _FOR = "--for="
 _ONLY = " only "
 _JAVA_OPTIONS = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS")
 _TRUST_STORE = "-Djavax.net.ssl.trustStore="
-_NEWER_PIP = "pip<=26.3.1"
-"""It resolves many packages faster than the pip of Python 3.11. There is no lower bound, as a mirror may lack pip."""
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -192,8 +191,8 @@ def _check_can_clear(log: Path) -> None:
     """Each set-up writes its log before it makes the environment. Without that log, the folder is the user's."""
     if VENV.is_dir() and any(VENV.iterdir()) and not log.exists():
         raise UnsupportedEnvironment(
-            f"{VENV} has no working Python 3.11 to 3.14, and nothing shows that the set-up made it. "
-            "Move or remove that folder, and run the command again"
+            f"{VENV} has no working Python {sysconfig.get_python_version()}, and nothing shows that the set-up "
+            "made it. Move or remove that folder, and run the command again"
         )
 
 
@@ -203,8 +202,6 @@ def _install_packages(level: Level, log: Path) -> None:
         _run("python", [str(PYTHON), "-m", "venv", folder], log)
         pip = [str(Path(folder, "bin", "python")), "-m", "pip"]
         pip += ["--quiet", "--disable-pip-version-check", "--no-input"]
-        if level >= Level.SPARK:
-            _run("pip", [*pip, "install", "--upgrade", _NEWER_PIP], log)
         options = ("--no-compile", "--constraint", str(ROOT / "constraints.txt"))
         # pip builds a wheel of PySpark, which is mostly JARs. They are compressed already.
         settings = Path(folder, "setuptools.cfg")
@@ -287,7 +284,7 @@ def read_requirements(is_dev: bool) -> list[str]:
 def _is_working() -> bool:
     if not os.access(PYTHON, os.X_OK):
         return False
-    code = "import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))"
+    code = f"import sys; sys.exit(sys.version_info[:2] != {sys.version_info[:2]})"
     return (
         subprocess.run([str(PYTHON), "-c", code], capture_output=True, check=False).returncode == 0
     )

@@ -112,7 +112,7 @@ class StoredRun:
         for number, line in enumerate(store.read_lines(file), 1):
             try:
                 findings.append(Finding.from_row(json.loads(line)))
-            except (ValueError, KeyError, TypeError):
+            except ValueError, KeyError, TypeError:
                 raise AuditError(
                     f"{sanitise(file)}:{number}: not a finding, the file is damaged. Audit the same input again"
                 ) from None

@@ -24,7 +24,6 @@ from pipeline.report.applications.view import ApplicationView, Flow, format_tota
 from pipeline.report.page import load_template
 from pipeline.report.problems import ProblemRow
 from pipeline.report.timeline.build import Timeline
-from pipeline.spark_compat import collect_arrow
 from schemas import gold
 
 if TYPE_CHECKING:
@@ -295,7 +294,7 @@ def display(result: object) -> None:
 
 def _take_first_rows(frame: DataFrame) -> Rows:
     """Counting all rows would take a second job."""
-    table = collect_arrow(frame.limit(MAX_SHOWN + 1))
+    table = frame.limit(MAX_SHOWN + 1).toArrow()
     rows = convert_rows(table[:MAX_SHOWN])
     rows.attrs["has_more"] = len(table) > MAX_SHOWN
     return rows

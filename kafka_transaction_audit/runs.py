@@ -13,7 +13,7 @@ from contextlib import contextmanager, redirect_stdout
 from dataclasses import replace
 from functools import cached_property, partial
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
 
 import pyarrow as pa
@@ -57,7 +57,6 @@ from pipeline.report.urgency import list_open_transactions
 from pipeline.settings.config import Config
 from pipeline.settings.sections import Cluster
 from pipeline.settings.values import parse_target
-from pipeline.spark_compat import collect_arrow
 from pipeline.storage import store
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.tables import stored
@@ -75,7 +74,6 @@ if TYPE_CHECKING:
     from pipeline.transforms.logs import Logs
 
 Place = str | os.PathLike[str]
-RunT = TypeVar("RunT", bound="Run")
 _MAX_TRIED_PROBLEMS = 10
 
 
@@ -620,7 +618,7 @@ def build_config(
     return audit_job.load_config(overrides, file, are_options=False)
 
 
-def run_audit(
+def run_audit[RunT: "Run"](
     config: Config,
     spark: SparkSession | None,
     kind: type[RunT],
@@ -683,6 +681,6 @@ def _to_plain(value: Any) -> Any:
 
 
 def _collect(rows: DataFrame) -> Rows:
-    table = collect_arrow(rows.limit(sql_job.MAX_ROWS + 1))
+    table = rows.limit(sql_job.MAX_ROWS + 1).toArrow()
     sql_job.check_row_count(len(table))
     return convert_rows(table)

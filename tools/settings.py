@@ -179,7 +179,7 @@ def _read_meanings(model: type[BaseModel]) -> dict[str, str]:
     """Returns each setting's text under `Attributes:`."""
     owners = [owner for owner in reversed(model.__mro__) if owner is not BaseModel]
     text = "".join((owner.__doc__ or "").partition("Attributes:")[2] for owner in owners)
-    attributes = re.findall(r"^        (\w+): (.*(?:\n {12}.*)*)", text, re.MULTILINE)
+    attributes = re.findall(r"^    (\w+): (.*(?:\n {8}.*)*)", text, re.MULTILINE)
     return {name: _format_cell(words) for name, words in attributes}
 
 

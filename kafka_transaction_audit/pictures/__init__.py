@@ -148,7 +148,7 @@ def _parse_number(value: int, name: str) -> int:
     try:
         if 0 <= int(value) < 2**63:
             return int(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         pass
     raise UsageError(sanitise(f"{name} must be a number from 0 to 2**63 - 1, but is {value!r}."))
 

@@ -12,7 +12,6 @@ from pyspark.sql.types import TimestampType
 
 from kafka_transaction_audit.pictures.rows import Mark, Row
 from pipeline.model.text import format_count
-from pipeline.spark_compat import collect_arrow
 
 PARTITION = ("topic", "partition")
 MAX_MARKS = 20
@@ -40,7 +39,7 @@ def collect_rows(rows: DataFrame) -> list[Row]:
         else F.col(field.name)
         for field in rows.schema
     ]
-    return list(collect_arrow(rows.select(columns)).to_pylist())
+    return list(rows.select(columns).toArrow().to_pylist())
 
 
 def _name_milliseconds(name: str) -> str:

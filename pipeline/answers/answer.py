@@ -8,12 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pipeline.model.advice import Step
 
-EvidenceT_contra = TypeVar("EvidenceT_contra", contravariant=True)
-EvidenceT = TypeVar("EvidenceT")
 OLD_MARKERS = "old_markers"
 """The kind of the fact that some transactions could not be checked. It counts as a warning."""
 
@@ -108,7 +106,7 @@ def _leave_open(_: object) -> Status:
 
 
 @dataclass(frozen=True)
-class Cause(Generic[EvidenceT_contra]):
+class Cause[EvidenceT_contra]:
     """One way in which an effect can come about.
 
     Attributes:
@@ -151,7 +149,7 @@ class Explanation(NamedTuple):
         return f"The cause is not proven (possible: {names or 'none of the usual ones'})."
 
 
-def weigh(
+def weigh[EvidenceT](
     effect: str, causes: Iterable[Cause[EvidenceT]], evidence: EvidenceT, **values: object
 ) -> Explanation:
     """Keeps the proven causes of an effect. If there is none, it keeps the open ones."""

@@ -24,7 +24,7 @@ from pipeline.gold.affected_ranges import list_possible_losses, load_ranges
 from pipeline.model.delivery import Delivery
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
-from pipeline.model.query import RowT, Span, build_row
+from pipeline.model.query import Span, build_row
 from pipeline.model.summary import PartialSummary
 from pipeline.replay.application import IdentifiedApplication
 from pipeline.replay.coordinator.transaction_state import ONGOING
@@ -372,7 +372,7 @@ class CopyTables:
         replica = self.partitions.get((partition_txn["topic"], partition_txn["partition"]), {})
         return max(replica.get("read_until_ms") or 0, self._fetch_started_ms)
 
-    def _read_typed(
+    def _read_typed[RowT: tuple[Any, ...]](
         self, row_type: type[RowT], table: Table, **only: Collection[Any]
     ) -> Iterator[RowT]:
         for piece in self._tables.scan(table, only=only | {"copy": [self._copy]}).pieces():

@@ -25,7 +25,6 @@ from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.commits import DataFile
 from pipeline.storage.tables.run_tables import RunTables
 from pipeline.storage.tables.search import Search
-from pipeline.storage.workers import Result
 from schemas import bronze, silver
 from schemas.nights import PROGRESS
 from schemas.table import Table
@@ -95,7 +94,7 @@ class TablesProfile(NamedTuple):
     is_continued: bool = False
 
 
-def map_shares(
+def map_shares[Result](
     function: Callable[[Table, list[DataFile]], Result], checked: Sequence[Table], tables: RunTables
 ) -> Iterator[tuple[Table, Result]]:
     """Calls a function for each share of the files of some tables. In an audit with a large table, Spark tasks do."""

@@ -173,7 +173,7 @@ def read_figures(tables: RunTables) -> Figures | None:
     rows = tables.read(gold.FIGURE).to_pylist()
     try:
         return build_row(Figures, {row["name"]: json.loads(row["detail"]) for row in rows})
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 

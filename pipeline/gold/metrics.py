@@ -116,7 +116,6 @@ _METRICS = {
             LATERAL VIEW OUTER posexplode(if(endswith(name, 'latency'), array{QUANTILES}, NULL))
                 AS position, quantile""",
 }
-"""Spark 4.0 evaluates `coalesce(percentiles[position], total)` wrongly, so `value` uses an `if`."""
 
 
 def write_metrics(run: ActiveRun) -> None:

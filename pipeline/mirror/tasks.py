@@ -6,10 +6,9 @@ from collections.abc import Callable, Sequence
 
 from pipeline.bronze.ingest.tasks import BIN_BYTES, SHARES_PER_CORE
 from pipeline.storage import workers
-from pipeline.storage.workers import Item, Result
 
 
-def run_balanced(
+def run_balanced[Item, Result](
     function: Callable[[Item], Result],
     items: Sequence[Item],
     sizes: Sequence[int],

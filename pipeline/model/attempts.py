@@ -6,11 +6,9 @@ import math
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 _FIRST_PAUSE_S = 0.1
 _LONGEST_PAUSE_S = 2.0
-_Result = TypeVar("_Result")
 
 
 def pace_attempts(pauses_s: Iterable[float], limit_s: float = math.inf) -> Iterator[int]:
@@ -32,12 +30,12 @@ def pace_attempts(pauses_s: Iterable[float], limit_s: float = math.inf) -> Itera
             return
 
 
-def retry(
-    action: Callable[[], _Result],
+def retry[Result](
+    action: Callable[[], Result],
     may_pass: Callable[[Exception], bool],
     pauses_s: Iterable[float],
     limit_s: float = math.inf,
-) -> _Result:
+) -> Result:
     """Calls an action in the attempts of `pace_attempts`, and returns its first result.
 
     An error for which `may_pass` is false is raised at once. If all attempts fail, the last error is raised.

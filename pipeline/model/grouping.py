@@ -2,13 +2,9 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable
-from typing import TypeVar
-
-Item = TypeVar("Item")
-Key = TypeVar("Key", bound=Hashable)
 
 
-def group_rows(
+def group_rows[Item, Key: Hashable](
     rows: Iterable[Item], get_key: Callable[[Item], Key]
 ) -> defaultdict[Key, list[Item]]:
     """Indexes a few rows by a key."""
@@ -18,7 +14,9 @@ def group_rows(
     return grouped
 
 
-def group_values(pairs: Iterable[tuple[Key, Item]]) -> defaultdict[Key, list[Item]]:
+def group_values[Key: Hashable, Item](
+    pairs: Iterable[tuple[Key, Item]],
+) -> defaultdict[Key, list[Item]]:
     """Takes pairs of a key and a value, and lists the values of each key in their order."""
     grouped = defaultdict(list)
     for key, value in pairs:

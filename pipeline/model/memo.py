@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from threading import Lock
-from typing import Any, TypeVar, cast
-
-Value = TypeVar("Value")
+from typing import Any, cast
 
 
 class Memo:
@@ -16,7 +14,7 @@ class Memo:
         self._values: dict[object, Any] = {}
         self._locks: dict[object, Lock] = {}
 
-    def compute_once(self, key: object, compute: Callable[[], Value]) -> Value:
+    def compute_once[Value](self, key: object, compute: Callable[[], Value]) -> Value:
         with self._locks.setdefault(key, Lock()):
             if key not in self._values:
                 self._values[key] = compute()

@@ -8,11 +8,10 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import cache
 from string import Formatter
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, NamedTuple, Protocol, get_args, get_origin, get_type_hints
 
 from pipeline.model.row_limit import RowCount, RowLimit
 
-RowT = TypeVar("RowT", bound=tuple[Any, ...])
 Argument = Iterable[tuple[Any, ...]] | float
 PARAMETER = re.compile(r"(?<![\w:']):(\w+)")
 
@@ -49,7 +48,7 @@ class Labelled(NamedTuple):
 
 
 @dataclass(frozen=True, eq=False)
-class Query(Generic[RowT]):
+class Query[RowT: tuple[Any, ...]]:
     """Spark SQL that selects few rows, and their type. It is a constant of the module that judges these rows.
 
     Attributes:
@@ -111,10 +110,12 @@ Cuts = dict[Query[Any], list[RowCount]]
 class Select(Protocol):
     """Returns the rows of a query in no particular order. The keywords are its inputs and numbers."""
 
-    def __call__(self, query: Query[RowT], /, **arguments: Argument) -> Iterator[RowT]: ...
+    def __call__[RowT: tuple[Any, ...]](
+        self, query: Query[RowT], /, **arguments: Argument
+    ) -> Iterator[RowT]: ...
 
 
-def build_row(row_type: type[RowT], values: Mapping[str, Any]) -> RowT:
+def build_row[RowT: tuple[Any, ...]](row_type: type[RowT], values: Mapping[str, Any]) -> RowT:
     """Makes a typed row of the values that Arrow or JSON give."""
     return row_type(
         *[

@@ -18,7 +18,7 @@ from pipeline.model.verdict import AuditScope
 from schemas.gold import CURRENT
 
 if TYPE_CHECKING:
-    from typing_extensions import ReadOnly
+    from typing import ReadOnly
 
 Outcome = Literal["passed", "failed", "unknown", "not_asked"]
 

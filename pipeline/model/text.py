@@ -65,7 +65,7 @@ def format_utc(timestamp_ms: int) -> str:
     """Returns a time in UTC, or the number itself if it is outside the calendar."""
     try:
         return datetime.fromtimestamp(timestamp_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%SZ")
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return f"{timestamp_ms} ms"
 
 

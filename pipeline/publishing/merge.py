@@ -19,7 +19,6 @@ from pipeline.model.attempts import retry
 from pipeline.publishing.rows import PRESENT, Publication, Row
 from pipeline.publishing.target import FolderNotEmpty, TargetTable, format_ddl, open_tables
 from pipeline.settings.values import quote_name
-from pipeline.spark_compat import create_frame
 from pipeline.storage.arrow import parse_ddl
 from pipeline.storage.tables.job_names import name_subject
 from schemas.published import AFFECTED_RANGE, FINDING, METRIC, RUN, PublishedTable
@@ -145,7 +144,7 @@ class _ClusterRows:
         columns = self._table.columns
         schema = parse_ddl(", ".join(f"{column.name} {column.type}" for column in columns))
         own_rows = [row | {"cluster_id": self._cluster_id} for row in rows]
-        return create_frame(spark, pa.Table.from_pylist(own_rows, schema), format_ddl(columns))
+        return spark.createDataFrame(pa.Table.from_pylist(own_rows, schema), format_ddl(columns))
 
 
 def _are_equal(names: Sequence[str]) -> Column:

@@ -40,7 +40,7 @@ def _read_digests(output: str, run_id: str) -> dict[str, str]:
         return dict(json.loads(store.read_bytes(store.join(output, "runs", run_id, _FILE))))
     except FileNotFoundError:
         return {}
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return {HIDDEN_TARGET: ""}
 
 

@@ -39,7 +39,6 @@ from pipeline.settings.config import Config
 from pipeline.settings.sends import SendSource
 from pipeline.settings.values import quote_name
 from pipeline.silver.record_reader import make_hash_key
-from pipeline.spark_compat import create_frame
 from pipeline.storage.tables.kept_rows import keep_rows
 from pipeline.storage.tables.run_tables import RunTables
 from pipeline.storage.tables.spark_reader import to_frame
@@ -145,7 +144,7 @@ def _add_other_columns(rows: DataFrame, source: SendSource) -> DataFrame:
     others = read_other_columns(str(source.file.target), declared, lines)
     if others is None:
         return rows
-    joined = rows.join(create_frame(rows.sparkSession, others), LINE, "left").orderBy(LINE)
+    joined = rows.join(rows.sparkSession.createDataFrame(others), LINE, "left").orderBy(LINE)
     names = [*declared, *others.column_names]
     return joined.select(*map(quote_name, names))
 

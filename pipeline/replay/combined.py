@@ -73,7 +73,8 @@ def find_rows(column: Longs, wanted: Longs) -> Longs:
         return np.full(len(wanted), -1)
     order = column.argsort(kind="stable")
     rows = order.take(column[order].searchsorted(wanted), mode="clip")
-    return np.where(column[rows] == wanted, rows, -1)
+    found: Longs = np.where(column[rows] == wanted, rows, -1)
+    return found
 
 
 def sort_rows(column: Longs) -> Longs:

@@ -223,8 +223,8 @@ def _build_defect(entry: dict[str, Any]) -> Defect:
     entry["audit"] = Detection(entry["audit"])
     if reproduced := entry.get("reproduced"):
         entry["reproduced"] = Reproduction(**reproduced)
-    lists = {name: tuple(value) for name, value in entry.items() if isinstance(value, list)}
-    return Defect(**entry | lists)
+    entry |= {name: tuple(value) for name, value in entry.items() if isinstance(value, list)}
+    return Defect(**entry)
 
 
 def get_defect(issue: int) -> Defect:

@@ -38,7 +38,7 @@ class RunFolders(NamedTuple):
                 store.read_bytes(store.join(output, self.name, run_id, self.record))
             )
             return self.record_key in values and values.get("origin", values)["run_id"] == run_id
-        except (OSError, ValueError, TypeError, KeyError, AttributeError):
+        except OSError, ValueError, TypeError, KeyError, AttributeError:
             return False  # It is missing, or is another program's file.
 
     def remove(self, output: str, run_id: str) -> None:

@@ -24,7 +24,7 @@ def run_name(plan: Plan, config: Config) -> str:
         return f"run-{digest}"
     try:
         return f"{datetime.fromtimestamp(as_of_ms / 1000, UTC):%Y%m%dT%H%M%SZ}-{digest}"
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return f"run-{digest}"
 
 

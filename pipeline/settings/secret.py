@@ -26,7 +26,7 @@ def read(file: str | None) -> bytes | None:
         source = f"redact_key_file {sanitise(file)}"
         try:
             text = Path(file).read_text(encoding="utf-8")
-        except (OSError, UnicodeDecodeError):
+        except OSError, UnicodeDecodeError:
             raise ConfigError(f"{source} does not exist, or it cannot be read as text.") from None
     if text is None:
         return None

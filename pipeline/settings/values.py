@@ -87,7 +87,7 @@ def _read_moment(text: str) -> datetime | None:
     for read in (datetime.fromisoformat, parsedate_to_datetime):
         try:
             return read(date_first)
-        except (ValueError, IndexError, TypeError, OverflowError):
+        except ValueError, IndexError, TypeError, OverflowError:
             continue
     return None
 

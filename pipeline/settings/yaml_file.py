@@ -210,7 +210,7 @@ def _compose(text: str) -> yaml.Node | None:
         return loader.get_single_node()
     except RecursionError:
         problem = "the values are nested too deeply"
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         problem = "this escape is no character"
     raise yaml.MarkedYAMLError(problem=problem, problem_mark=loader.get_mark())
 

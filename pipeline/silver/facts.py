@@ -17,7 +17,7 @@ from pipeline.bronze.inputs.fetch_notes import FetchedLog
 from pipeline.bronze.inputs.inventory import Plan
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
-from pipeline.model.memo import Memo, Value
+from pipeline.model.memo import Memo
 from pipeline.model.query import Query, Select
 from pipeline.model.row_limit import RowCount
 from pipeline.replay.coordinator_activity import CoordinatorActivity
@@ -45,7 +45,7 @@ def _lack_history() -> History:
     raise AssertionError("only the facts of an audit have earlier nights")
 
 
-def once_per_input(describe: Callable[[Facts], Value]) -> Callable[[Facts], Value]:
+def once_per_input[Value](describe: Callable[[Facts], Value]) -> Callable[[Facts], Value]:
     """Decorates a function that goes through all replicas or groups, so that a run calls it only once.
 
     The function must not read what earlier runs have found, which differs between the `Facts` of one run. Nobody

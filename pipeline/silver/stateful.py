@@ -39,7 +39,7 @@ from pipeline.storage.tables.log_reader import (
     LogReader,
     find_places,
 )
-from pipeline.storage.tables.packed import Key, PackedMapping, Value
+from pipeline.storage.tables.packed import PackedMapping
 from pipeline.storage.tables.search import Search, may_hold
 from pipeline.storage.tables.spark_reader import plan_file_tasks
 from pipeline.storage.tables.writer import TaskRows
@@ -154,7 +154,7 @@ def locate_logs(
     return StoredLogs(places, LogReader(files, run.ingested.keep_from).copy, shares)
 
 
-def pack_by_replica(
+def pack_by_replica[Key, Value](
     values: Mapping[Key, Value], get_replica_id: Callable[[Key], int]
 ) -> Mapping[Key, Value]:
     """Takes a value for each log, and returns a mapping of which the task of a replay unpacks only its own part."""

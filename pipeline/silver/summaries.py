@@ -16,7 +16,7 @@ with `count_rows`. `tests/silver/test_summaries.py` compares the answers from bo
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -30,7 +30,7 @@ from pipeline.storage.tables.writer import TaskRows
 from schemas.summaries import ROW_COUNT
 from schemas.table import Table
 
-Values: TypeAlias = pa.Array | pa.ChunkedArray
+type Values = pa.Array | pa.ChunkedArray
 
 
 class Summary(NamedTuple):

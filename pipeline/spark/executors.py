@@ -7,7 +7,7 @@ import os
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from py4j.protocol import Py4JJavaError
 from pyspark import SparkContext
@@ -26,8 +26,6 @@ from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import nodes, store, workers
 from pipeline.storage.tables.cluster_failures import find_failed_host, find_node_error, quote_error
 from pipeline.storage.tables.job_names import name_jobs
-
-Result = TypeVar("Result")
 
 STAGE = "waiting for an executor"
 _SPARKS_PYTHON = "python3"
@@ -254,7 +252,7 @@ def _probe_executors(spark: SparkSession, expected: nodes.Watch) -> None:
         list(SparkTasks(spark).map(try_access, range(count_cores(spark))))
 
 
-def _call_on_executor(spark: SparkSession, function: Callable[[], Result]) -> Result:
+def _call_on_executor[Result](spark: SparkSession, function: Callable[[], Result]) -> Result:
     with name_jobs(spark, STAGE):
         return next(SparkTasks(spark).map(lambda _: function(), [0]))
 

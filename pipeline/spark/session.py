@@ -39,7 +39,7 @@ from pipeline.spark.options import (
     names_collector,
 )
 from pipeline.spark.tuning import PLANNED_ONCE_BYTES, choose_settings
-from pipeline.spark_compat import check_pyspark
+from pipeline.spark_compat import check_pyspark, silence_pandas_warning
 
 JARS_VARIABLE = "AUDIT_JARS"
 """Names the Delta JARs in the form of a class path, if the Python environment does not hold them."""
@@ -287,6 +287,7 @@ def find_running() -> SparkSession | None:
         UnsupportedEnvironment: Spark is too old.
     """
     check_pyspark()
+    silence_pandas_warning()
     try:
         return SparkSession.active()
     except PySparkRuntimeError:

@@ -1,9 +1,7 @@
 """`spark.read.format("kafka_segments").option("view", ...).load(root)`: Kafka's files as tables.
 
-It needs Spark 4.0 or newer.
-
 It has the bronze rows of all replicas, with their topic and partition and with the names of their codes. Nothing is
-written, and every action reads the files again. `read_logs` gives each batch once, and also works on Spark 3.5.
+written, and every action reads the files again. `read_logs` gives each batch once.
 
 Options:
     view: One of `VIEWS`; `batches` by default.
@@ -22,6 +20,7 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import SparkSession
+from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition
 from pyspark.sql.types import StructType
 
 from pipeline.bronze.ingest.entry import get_row_kind, parse_details, to_logical_schema
@@ -41,17 +40,12 @@ from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import UsageError
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise, suggest_nearest
-from pipeline.spark_compat import check_data_sources
 from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.arrow_arrays import build_batch
 from pipeline.storage.derived_columns import name_codes
 from schemas import bronze
 from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
 from schemas.table import NAME_SUFFIX, Column, Table
-
-check_data_sources()
-# Spark 3.5 lacks this module. The check comes first, so that users get its message and no ImportError.
-from pyspark.sql.datasource import DataSource, DataSourceReader, InputPartition  # noqa: E402
 
 FORMAT = "kafka_segments"
 _LogNames = dict[int, tuple[str, int]]

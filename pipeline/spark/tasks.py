@@ -12,10 +12,8 @@ from pyspark.sql import SparkSession
 from pipeline.bronze.ingest.shares import pack_shares, unpack_shares
 from pipeline.model.attempts import pace_attempts
 from pipeline.model.errors import AuditError, StorageError
-from pipeline.spark_compat import collect_arrow
 from pipeline.storage import nodes
 from pipeline.storage.tables.job_names import name_code, name_subject
-from pipeline.storage.workers import Result, Share
 
 _PAUSES_S = (2, 10)
 """The waits before a share runs again, after the client of a store has used up its own retries."""
@@ -27,7 +25,9 @@ class SparkTasks(NamedTuple):
 
     spark: SparkSession
 
-    def map(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
+    def map[Share, Result](
+        self, function: Callable[[Share], Result], shares: Sequence[Share]
+    ) -> Iterator[Result]:
         """Runs one job, and repeats the shares that met a short failure of a store.
 
         Spark's own retries would come without a pause, also for a wrong secret, and never with a local master.
@@ -45,7 +45,7 @@ class SparkTasks(NamedTuple):
                 raise result
             yield result
 
-    def _run_job(
+    def _run_job[Share, Result](
         self, function: Callable[[Share], Result], shares: Sequence[Share]
     ) -> Iterator[Result | AuditError]:
         def run_share(share: Share) -> Iterator[Result]:
@@ -65,7 +65,7 @@ class SparkTasks(NamedTuple):
 
         work = pack_shares(self.spark, list(enumerate(shares)))
         with name_subject(f"tasks of {name_code(function)}"):
-            rows = collect_arrow(work.mapInArrow(run_task, _NUMBERED)).sort_by("share")
+            rows = work.mapInArrow(run_task, _NUMBERED).toArrow().sort_by("share")
         return (cloudpickle.loads(packed.as_buffer()) for packed in rows["packed"])
 
 

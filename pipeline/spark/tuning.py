@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
+from pipeline.spark_compat import check_pyspark, silence_pandas_warning
+
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
@@ -59,7 +61,13 @@ def choose_settings(spark: SparkSession, input_bytes: int) -> dict[str, str]:
 
 
 def tune_session(spark: SparkSession, input_bytes: int) -> AbstractContextManager[None]:
-    """Inside the block, the session has the settings of `choose_settings`. Afterwards it has its own again."""
+    """Inside the block, the session has the settings of `choose_settings`. Afterwards it has its own again.
+
+    Raises:
+        UnsupportedEnvironment: The user has passed a session of a Spark that is too old.
+    """
+    check_pyspark()
+    silence_pandas_warning()
     return override_settings(spark, choose_settings(spark, input_bytes))
 
 

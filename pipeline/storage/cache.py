@@ -5,9 +5,7 @@ from __future__ import annotations
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import Any, TypeVar, cast
-
-Value = TypeVar("Value")
+from typing import Any, cast
 
 MAX_BYTES = 64 << 20
 _ENTRY_BYTES = 1 << 10
@@ -18,7 +16,9 @@ _entries: OrderedDict[Hashable, tuple[Any, int]] = OrderedDict()
 _total_bytes = 0
 
 
-def read_once(key: Hashable, read: Callable[[], Value], measure: Callable[[Value], int]) -> Value:
+def read_once[Value](
+    key: Hashable, read: Callable[[], Value], measure: Callable[[Value], int]
+) -> Value:
     """Returns the kept value of a key, or reads it. The values that were unused for longest make room for it."""
     global _total_bytes
     with _lock:

@@ -45,7 +45,6 @@ from pipeline.storage.arrow import build_arrow_schema
 from pipeline.storage.failures import describe_failure, postpone_damage
 from pipeline.storage.ownership import RUN_FOLDER, TableIdentity
 from pipeline.storage.parquet import KIND, RUN, File, with_run
-from pipeline.storage.workers import Result
 from schemas.table import Table
 
 LOG = "_delta_log"
@@ -170,7 +169,7 @@ def is_table(folder: str) -> bool:
         return known.exists
 
 
-def repeat_after_break(change: Callable[[], Result]) -> Result:
+def repeat_after_break[Result](change: Callable[[], Result]) -> Result:
     """Repeats a change for some seconds while the store fails. It must do no harm if it has already taken effect.
 
     `deltalake` repeats other requests itself, but not a commit whose connection was reset.
@@ -374,7 +373,7 @@ def _count_rows(address: str) -> int:
     try:
         with store.reach(address) as (system, path), system.open_input_file(path) as file:
             return int(pq.read_metadata(file).num_rows)
-    except (FileNotFoundError, pa.ArrowInvalid):
+    except FileNotFoundError, pa.ArrowInvalid:
         return 0
 
 

@@ -18,7 +18,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache
-from typing import IO, Protocol, TypeVar, cast
+from typing import IO, Protocol, cast
 from urllib.parse import unquote
 
 from pyarrow import ArrowException, fs
@@ -49,7 +49,6 @@ _PASSING_ERRORS = (errno.EIO, errno.EAGAIN, errno.ESTALE, errno.ETIMEDOUT, errno
 _LOCAL_PAUSES_S = (0.05, 0.2)
 _REMOTE_PAUSES_S = (0.5, 2.0, 5.0)
 _REPEAT_FOR_S = 8
-_Result = TypeVar("_Result")
 
 
 class Opened(Protocol):
@@ -266,9 +265,9 @@ def _can_use_client_of_outputs(address: Address) -> bool:
     return address.store in (Store.GOOGLE, Store.HDFS) and "@" not in address.authority
 
 
-def _read_locally(
-    read: Callable[[], _Result], path: str, position: int = 0, length: int = 1
-) -> _Result:
+def _read_locally[Result](
+    read: Callable[[], Result], path: str, position: int = 0, length: int = 1
+) -> Result:
     def may_pass(error: Exception) -> bool:
         return isinstance(error, OSError) and error.errno in _PASSING_ERRORS
 
@@ -279,7 +278,7 @@ def _read_locally(
         raise
 
 
-def _request(send: Callable[[], _Result], address: str, key: str) -> _Result:
+def _request[Result](send: Callable[[], Result], address: str, key: str) -> Result:
     """Retries where the client gave up early, and drops Arrow's text, which may hold a secret or a private path."""
     for _ in pace_attempts(_REMOTE_PAUSES_S, _REPEAT_FOR_S):
         try:

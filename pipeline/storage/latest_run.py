@@ -19,5 +19,5 @@ def read_latest_summary(output: str) -> Summary | None:
     try:
         run_id = read_latest(output) or FOLDER
         return parse_summary(store.read_bytes(store.join(output, "runs", run_id, "summary.json")))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return None

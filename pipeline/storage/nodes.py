@@ -14,7 +14,7 @@ import socket
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pyarrow import ArrowException, fs
 
@@ -24,9 +24,6 @@ from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise
 from pipeline.storage import failed_reads, files, store
 from pipeline.storage.failed_reads import FailedRead
-
-Argument = TypeVar("Argument")
-Item = TypeVar("Item")
 
 MARKER = ".executor-probe"
 INPUT_UNREADABLE = "it is missing or unreadable there"
@@ -122,14 +119,14 @@ def share_inputs(paths: Iterable[str]) -> tuple[SharedInput, ...]:
     )
 
 
-def watch_task(
+def watch_task[Argument, Item](
     function: Callable[[Argument], Iterator[Item]],
 ) -> Callable[[Argument], Iterator[Item]]:
     """Returns the function of a task, which raises `NodeError` if its node is at fault."""
     return function if _watch is None else partial(_run_task, _watch, function)
 
 
-def _run_task(
+def _run_task[Argument, Item](
     expected: Watch, function: Callable[[Argument], Iterator[Item]], argument: Argument
 ) -> Iterator[Item]:
     _check_mounts(expected)
@@ -286,7 +283,7 @@ def _find_obstacle(shared: SharedInput) -> str | None:
         is_missing = system.get_file_info(key).type == fs.FileType.NotFound
     except UsageError as error:
         return str(error)
-    except (ArrowException, OSError, ValueError):
+    except ArrowException, OSError, ValueError:
         # The library's message may repeat a secret of the address.
         return INPUT_REFUSED
     return "it is missing there" if is_missing else None

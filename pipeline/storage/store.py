@@ -213,7 +213,7 @@ def _list_entries(folder: str) -> list[fs.FileInfo]:
     with reach(folder) as (system, path):
         try:
             return list(system.get_file_info(fs.FileSelector(path)))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
 
 

@@ -7,12 +7,13 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from pipeline.model.address import parse_address
-from pipeline.storage.workers import Item, Result
 
 AT_ONCE = 16
 
 
-def map_in_threads(function: Callable[[Item], Result], items: Iterable[Item]) -> Iterator[Result]:
+def map_in_threads[Item, Result](
+    function: Callable[[Item], Result], items: Iterable[Item]
+) -> Iterator[Result]:
     """Does what `map` does, but works up to `AT_ONCE` items ahead. After an error, it waits only for these."""
     with ThreadPoolExecutor(AT_ONCE) as pool:
         started: deque[Future[Result]] = deque()
@@ -24,7 +25,7 @@ def map_in_threads(function: Callable[[Item], Result], items: Iterable[Item]) ->
             yield started.popleft().result()
 
 
-def map_requests(
+def map_requests[Item, Result](
     function: Callable[[Item], Result], items: Iterable[Item], address: str
 ) -> list[Result]:
     """Calls a function for each item: side by side if the address is remote, and otherwise in their order."""

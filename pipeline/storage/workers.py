@@ -10,17 +10,15 @@ import heapq
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from operator import itemgetter
-from typing import Any, Protocol, TypeVar
-
-Item = TypeVar("Item")
-Share = TypeVar("Share")
-Result = TypeVar("Result")
+from typing import Any, Protocol
 
 
 class Engine(Protocol):
     """Runs tasks elsewhere; `pipeline.spark.tasks` has Spark's."""
 
-    def map(self, function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
+    def map[Share, Result](
+        self, function: Callable[[Share], Result], shares: Sequence[Share]
+    ) -> Iterator[Result]:
         """Runs one job with a task for each share, and yields the results in the order of the shares."""
 
 
@@ -59,7 +57,9 @@ def is_distributed(shares: Sequence[Any]) -> bool:
     return _engine is not None and len(shares) > 1
 
 
-def run_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> Iterator[Result]:
+def run_tasks[Share, Result](
+    function: Callable[[Share], Result], shares: Sequence[Share]
+) -> Iterator[Result]:
     """Calls a function for each share of some work, and yields the results in the order of the shares.
 
     Every task receives the function with all that it refers to, but only its own share. Whatever grows with the input
@@ -71,7 +71,7 @@ def run_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> I
     return map(function, shares)
 
 
-def _run_in_waves(
+def _run_in_waves[Share, Result](
     engine: Engine, function: Callable[[Share], Result], shares: Sequence[Share]
 ) -> Iterator[Result]:
     size = _TASKS_PER_WAVE
@@ -81,14 +81,18 @@ def _run_in_waves(
         yield from engine.map(function, shares[start : start + size])
 
 
-def collect_tasks(function: Callable[[Share], Result], shares: Sequence[Share]) -> list[Result]:
+def collect_tasks[Share, Result](
+    function: Callable[[Share], Result], shares: Sequence[Share]
+) -> list[Result]:
     """Does what `run_tasks` does, without waves. So a long share holds up no other, and all results come at once."""
     if _engine is not None and is_distributed(shares):
         return list(_engine.map(function, shares))
     return list(map(function, shares))
 
 
-def balance(items: Sequence[Item], costs: Sequence[int], share_count: int) -> list[list[Item]]:
+def balance[Item](
+    items: Sequence[Item], costs: Sequence[int], share_count: int
+) -> list[list[Item]]:
     """Divides items into at most so many shares of similar cost. A huge item is alone in one of the first shares."""
     loads = [(0, number) for number in range(min(share_count, len(items)))]
     shares: list[list[Item]] = [[] for _ in loads]

@@ -8,17 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.bronze.coverage.certainty_limits import find_unreliable_copies
 from pipeline.model.errors import UsageError
-from pipeline.model.query import Argument, Query, RowT
+from pipeline.model.query import Argument, Query
 from pipeline.silver.facts import Facts
 from pipeline.silver.producers.partitions import Partitions, describe_partitions
-from pipeline.spark_compat import collect_arrow, create_frame
 from pipeline.storage.tables import queries
 from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.transforms.columns import BATCHES, TRANSACTION_STATE
@@ -87,9 +86,9 @@ def check_extent(extent: object) -> None:
 
 def measure_extent(facts: Facts, batches: DataFrame, transaction_state: DataFrame) -> Extent:
     """Returns the extent of some logs, given their unfiltered DataFrames. This runs Spark jobs."""
-    digests = collect_arrow(_digest_logs(batches, transaction_state))
+    digests = _digest_logs(batches, transaction_state).toArrow()
     return Extent(
-        facts, describe_partitions(facts), create_frame(batches.sparkSession, digests, _DIGESTS)
+        facts, describe_partitions(facts), batches.sparkSession.createDataFrame(digests, _DIGESTS)
     )
 
 
@@ -110,7 +109,9 @@ class FrameQueries(NamedTuple):
     spark: SparkSession
     read: Callable[[Table], DataFrame]
 
-    def select(self, query: Query[RowT], /, **arguments: Argument) -> Iterator[RowT]:
+    def select[RowT: tuple[Any, ...]](
+        self, query: Query[RowT], /, **arguments: Argument
+    ) -> Iterator[RowT]:
         """See `Select`."""
         frozen = queries.freeze_arguments(query, arguments)
         if queries.lacks_rows(query, frozen, has_rows=lambda _: True):

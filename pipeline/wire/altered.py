@@ -152,7 +152,7 @@ def _decode_first_bytes(text: bytes, decode: Callable[[bytes], bytes]) -> bytes:
     digits = b"".join(text.split())[: 4 * HEADER.size]
     try:
         return decode(digits[: len(digits) // 4 * 4])
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return b""
 
 

@@ -34,7 +34,7 @@ class Commit(NamedTuple):
     record_offset: int
     first: int | None
     end: int
-    transaction: "Transaction | None"
+    transaction: Transaction | None
 
     @property
     def is_effective(self):

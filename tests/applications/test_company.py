@@ -3,6 +3,7 @@
 import json
 from datetime import UTC, datetime
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -13,7 +14,6 @@ from schemas import silver
 from tests.applications.company.application import DAYS
 from tests.applications.company.groups import GROUPS
 from tests.applications.company.truth import behaved_as_designed
-from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(1200)]
 PASSED = 0

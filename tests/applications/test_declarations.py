@@ -4,6 +4,7 @@ import json
 import random
 import re
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -17,7 +18,6 @@ from pipeline.settings.config import Config, load
 from pipeline.settings.values import EMPTY
 from tests.applications.simulated import Broker, Service
 from tests.spark.audits import list_findings, run_audit
-from tests.support.archives import unpack_archive
 
 BILLING = {"group": "billing", "outputs": "invoices", "outputs_per_input": 1}
 REWINDS = Path(__file__).parents[1] / "faults" / "stale-member-commits"

@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -9,7 +10,6 @@ from pipeline import audit
 from pipeline.model.affected_range import AffectedRange
 from pipeline.settings.config import Config
 from tests.applications.designs.record import CORRECT, DECLARED, DESIGNS, FAULTY
-from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]
 

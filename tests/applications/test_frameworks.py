@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -17,7 +18,6 @@ from pipeline.storage.tables.run_tables import RunTables
 from tests.applications.service_findings import judge
 from tests.applications.true_records import check_ranges
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.texts import find_numbers
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]

@@ -1,6 +1,7 @@
 """Output without offsets before a restart, beside the correct histories that look similar."""
 
 import random
+from shutil import unpack_archive
 
 import pytest
 
@@ -9,7 +10,6 @@ from tests.applications.service_findings import judge
 from tests.applications.simulated import OFFSETS, Broker, Service
 from tests.defects.record import RECORDINGS
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = pytest.mark.slow

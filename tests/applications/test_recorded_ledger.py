@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -10,7 +11,6 @@ from benchmarks import services
 from schemas.applications import GROUP_TOPIC, TRANSACTION_INPUT, TRANSACTION_LEDGER
 from tests.spark.audits import run_audit
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.shared_spark import map_together
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]

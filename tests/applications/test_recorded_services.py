@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -10,7 +11,6 @@ from schemas.applications import INPUT_REASONS
 from tests.applications.service_findings import DETECTORS, judge
 from tests.applications.true_records import check_ranges
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.shared_spark import map_together
 from tests.support.texts import find_numbers
 

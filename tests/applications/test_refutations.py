@@ -1,6 +1,7 @@
 """A declaration takes no finding away from a recorded application, unless it proves the damage itself."""
 
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -9,7 +10,6 @@ from pipeline.applications.detectors.declared_application import EXTRA_OUTPUT, M
 from schemas.gold import SEVERITIES, Effect
 from tests.applications.service_findings import judge
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]

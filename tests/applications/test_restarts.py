@@ -2,13 +2,13 @@
 
 import json
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
 from pipeline.applications.detectors import application_offsets, streams_state
 from pipeline.gold.findings import run_detector
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]

@@ -2,6 +2,7 @@
 
 import random
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -10,7 +11,6 @@ from pipeline.gold.findings import run_detector
 from schemas.gold import Effect
 from tests.applications.simulated import Broker, Producer
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.texts import has_facts
 

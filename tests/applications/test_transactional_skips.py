@@ -3,6 +3,7 @@
 import itertools
 import random
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -12,7 +13,6 @@ from pipeline.gold.registry.detectors import get_class
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, Broker, Service
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 from tests.support.texts import has_facts
 

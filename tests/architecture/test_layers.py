@@ -124,12 +124,6 @@ def test_the_gate_does_not_end_a_program_without_a_file() -> None:
     assert subprocess.run(command, cwd=ROOT, check=False).returncode == 7
 
 
-def test_only_one_module_calls_what_an_older_spark_lacks() -> None:
-    newer = re.compile(r"\.(toArrow|toNullable|repartitionById|createDataFrame|applyInArrow)\(")
-    files = _modules(*PACKAGES, "kafka_transaction_audit")
-    assert [file.name for file in files if newer.search(file.read_text())] == ["spark_compat.py"]
-
-
 def _find_users(pattern: str, *packages: str) -> set[str]:
     files = (file for file in _modules(*packages) if re.search(pattern, file.read_text()))
     return {file.relative_to(ROOT).as_posix() for file in files}

@@ -1,13 +1,22 @@
-"""The pinned packages can be installed on Debian 12's Python. If one cannot, pip searches for a very long time."""
+"""The files that name the version of Python agree with `.python-version`."""
 
-from importlib.metadata import distributions
-
-from packaging.specifiers import SpecifierSet
+import pytest
 
 from pipeline.model.installation import ROOT
 
 
-def test_each_pinned_package_supports_python_3_11_2():
-    for pin in (ROOT / "constraints.txt").read_text().split():
-        for package in distributions(name=pin.partition("==")[0]):
-            assert "3.11.2" in SpecifierSet(package.metadata.get("Requires-Python", "")), pin
+@pytest.mark.parametrize(
+    ("file", "text"),
+    [
+        ("setup.cfg", "python_requires = >=3.{},"),
+        ("setup.cfg", "python_version = 3.{}\n"),
+        (".ruff.toml", 'target-version = "py3{}"'),
+        ("jobs/main.py", "!= (3, {})"),
+        ("README.md", "Python 3.{}"),
+        ("docs/examples/kubernetes/Dockerfile", "python:3.{}-"),
+        ("docs/examples/ci-jobs/github-actions.yml", 'python-version: "3.{}"'),
+    ],
+)
+def test_a_file_names_the_python_of_the_project(file, text):
+    minor = (ROOT / ".python-version").read_text().strip().removeprefix("3.")
+    assert text.format(minor) in (ROOT / file).read_text()

@@ -117,9 +117,3 @@ def test_a_jvm_below_another_process_is_noticed():
 def test_a_test_without_a_mark_gets_no_spark():
     with pytest.raises(pytest.fail.Exception, match="JVM"):
         get_spark()
-
-
-def test_no_test_unpacks_with_a_filter():
-    """Python 3.11.2 lacks that argument. Use `tests.support.archives`."""
-    pattern = re.compile(r'\bfilter="(data|tar)"')
-    assert [file for file in ROOT.glob("tests/**/*.py") if pattern.search(file.read_text())] == []

@@ -52,7 +52,7 @@ def make_coordinators(lab: Lab, group: str = "first") -> None:
     while True:
         try:
             lab.ask.fetch_offsets(group)
-        except (CoordinatorLoadInProgressError, CoordinatorNotAvailableError, NotCoordinatorError):
+        except CoordinatorLoadInProgressError, CoordinatorNotAvailableError, NotCoordinatorError:
             lab.disconnect()
             assert time.monotonic() < end
             time.sleep(0.2)

@@ -194,7 +194,7 @@ def test_the_coordinator_is_killed(lab: Lab) -> None:
 def _is_coordinator(lab: Lab, name: str, broker: Broker) -> bool:
     try:
         return lab.routed.find_coordinator(name) == broker.node
-    except (Refused, OSError):
+    except Refused, OSError:
         lab.disconnect()
         return False
 

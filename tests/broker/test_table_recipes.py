@@ -160,7 +160,7 @@ def test_delta(lab, tmp_path):
 def test_iceberg(lab, tmp_path):
     recipe = Recipe(lab, tmp_path, "Iceberg", python=oldest_spark.make_python(tmp_path / "venv"))
     runtime = re.search(r"spark\.jars\.packages (.*)", recipe.properties)[1]
-    source = f"org.apache.spark:spark-sql-kafka-0-10_2.12:{oldest_spark.VERSION}"
+    source = f"org.apache.spark:spark-sql-kafka-0-10_2.13:{oldest_spark.VERSION}"
     with recipe.start_spark("--packages", f"{runtime},{source}"):
         recipe.repeat_ten_records()
         assert recipe.audit() == (1, [[15, 0, 10]])

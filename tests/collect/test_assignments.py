@@ -6,6 +6,7 @@ import os
 import shutil
 import uuid
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -15,7 +16,6 @@ from schemas.codes import OFFSETS_TOPIC
 from tests.collect.collecting import LOG, read_batches, run
 from tests.fetch.served import Log, Served
 from tests.support import builders, group_records
-from tests.support.archives import unpack_archive
 from tests.support.log_layout import topic_id
 from tests.support.owned_commits import (
     OWNERS_OF_THREE_PROTOCOLS,

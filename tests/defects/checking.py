@@ -6,6 +6,7 @@ import shutil
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
+from shutil import unpack_archive
 
 from pipeline.bronze.inputs.state_dirs import read_state_dirs
 from pipeline.model.finding import INFO, Finding
@@ -13,7 +14,6 @@ from pipeline.settings import config
 from tests.defects.record import RECORDINGS, read_truth
 from tests.defects.scenario import Expected, Scenario, Truth
 from tests.support import harness
-from tests.support.archives import unpack_archive
 
 
 def audit_recording(name: str, side: str, recording: Path, root: Path) -> list[Finding]:

@@ -1,12 +1,13 @@
 """The audit reports each recorded defect with its records, and not on the release that fixes it."""
 
+from shutil import unpack_archive
+
 import pytest
 
 from tests.defects.checking import audit_recording, list_mismatches
 from tests.defects.record import RECORDINGS, read_truth
 from tests.defects.scenario import list_cases, load_scenario
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = pytest.mark.slow

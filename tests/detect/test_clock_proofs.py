@@ -4,6 +4,7 @@ import gzip
 import json
 from dataclasses import replace
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -16,7 +17,6 @@ from pipeline.model.finding import PROVEN
 from schemas.gold import CURRENT
 from tests.detect.small import TOPIC, start
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.builders import ABORT
 from tests.support.doubts import list_unpassed_topics
 from tests.support.following import PRODUCER_RULES, follow

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -15,7 +16,6 @@ from pipeline.settings.config import Config
 from tests.detect.given_facts import make_finding
 from tests.detect.small import COMPLETE, PREPARE, Small, late_write, start
 from tests.support import harness, log_layout
-from tests.support.archives import unpack_archive
 from tests.support.builders import ABORT, COMMIT, EMPTY, NOW_MS, ONGOING
 from tests.support.shared_fixtures import shared_fixture
 

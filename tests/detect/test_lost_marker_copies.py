@@ -3,6 +3,7 @@
 import gzip
 import json
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -12,7 +13,6 @@ from pipeline.model.assumptions import Assumption
 from pipeline.model.text import format_span
 from pipeline.report.causes import find_effects
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.doubts import list_unpassed_topics
 from tests.support.following import PRODUCER_RULES, follow
 from tests.support.shared_spark import map_together

@@ -1,6 +1,7 @@
 """Whether the records of a hang were committed, the advice that follows from it, and the audit after that advice."""
 
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -9,7 +10,6 @@ from pipeline.detect.hangs.advice import OUTCOME_UNKNOWN, STOP_BEFORE_ABORT, STO
 from pipeline.gold.registry.extents import list_doubts
 from tests.detect.small import OTHER, STATE_TOPIC, TAGS, TOPIC, start
 from tests.support import builders, harness, log_layout
-from tests.support.archives import unpack_archive
 from tests.support.builders import ABORT, EMPTY, NOW_MS, ONGOING
 from tests.support.following import follow
 from tests.support.score import find_mismatches, read_expectation

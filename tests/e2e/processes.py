@@ -43,6 +43,7 @@ def copy_checkout(folder: Path) -> Path:
         "setup.cfg",
         "setup.py",
         "constraints.txt",
+        ".python-version",
         "pyproject.toml",
         "README.md",
     ):

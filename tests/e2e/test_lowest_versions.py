@@ -45,7 +45,6 @@ def _install_lowest(folder: Path, wheel: Path) -> Path:
     return python
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="the lowest versions need Python 3.11")
 def test_the_sample_the_fixture_and_a_rule_on_protobuf(wheel: Path, tmp_path: Path) -> None:
     python = _install_lowest(tmp_path / "venv", wheel)
     command = python.with_name("kafka-transaction-audit")

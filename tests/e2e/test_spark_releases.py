@@ -20,11 +20,11 @@ import pytest
 
 from jobs.set_up import read_requirements
 from pipeline.model.installation import ROOT
+from pipeline.spark_compat import get_java_version, parse_release
 from tests.e2e.processes import run_command
+from tests.storage.programs import install_java
 from tests.storage.released import unpack
-from tests.support.counts import IS_LARGE
 from tests.support.recordings import recording
-from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 
@@ -32,16 +32,12 @@ LOWEST = [
     f"{match[1]}=={match[2]}"
     for line in read_requirements(is_dev=False)
     if (match := re.match(r"(great-expectations|pandas|pyarrow)>=([\d.]+)", line))
-    and sys.version_info < (3, 13)
 ]
-"""The lowest versions that `setup.cfg` allows. Newer Pythons cannot install them."""
+"""The lowest versions that `setup.cfg` allows."""
 PLATFORMS = {
-    "3.5": ("pyspark==3.5.10", "delta-spark==3.3.3"),
-    "4.0": ("pyspark==4.0.5", "delta-spark==4.0.1"),
-    "4.1": ("pyspark==4.1.4", "delta-spark==4.4.0", *LOWEST),
+    "4.1": ("pyspark==4.1.4", "delta-spark==4.4.1", *LOWEST),
+    "4.2": ("pyspark==4.2.1", "delta-spark==4.4.1"),
 }
-IN_DETAIL = list(PLATFORMS) if IS_LARGE else ["3.5", "4.0"]
-"""The releases whose `spark-submit` and Delta are tested too."""
 CASES = {
     "06": {},  # Hanging transactions.
     "16a": {},  # Healthy, with consumer groups.
@@ -86,7 +82,7 @@ class Platform(NamedTuple):
         return json.loads(text.replace("./spark-submit.sh", "kafka-transaction-audit"))
 
 
-TESTED = Platform(Path(sys.executable), "4.2", {"PYTHONPATH": str(ROOT)})
+TESTED = Platform(Path(sys.executable), "4.3", {"PYTHONPATH": str(ROOT)})
 
 
 @pytest.fixture
@@ -98,14 +94,12 @@ def platform(release: str, wheel: Path, tmp_path_factory: pytest.TempPathFactory
 @cache
 def _install_platform(root: Path, release: str, wheel: Path) -> Platform:
     """Installs the platform's Spark first, and then the wheel as a user would."""
-    platform = Platform(root / release / "bin" / "python", release, {})
+    variables = {"JAVA_HOME": str(install_java(get_java_version(parse_release(release))))}
+    platform = Platform(root / release / "bin" / "python", release, variables)
     if not platform.python.exists():
         venv.create(root / release, symlinks=True, with_pip=True)
     install = (platform.python, "-m", "pip", "install", "--quiet", "--no-compile")
-    packages = list(PLATFORMS[release])
-    if sys.version_info >= (3, 12):
-        packages.append("setuptools")  # Spark 3.5 needs its distutils.
-    platform.run(root, *install, *packages)
+    platform.run(root, *install, *PLATFORMS[release])
     platform.run(
         root, platform.python, "-m", "pip", "uninstall", "--yes", "kafka-transaction-audit"
     )
@@ -159,13 +153,9 @@ def test_a_running_session_gives_the_same_results(
         for part, value in expected["runs"][name].items():
             assert results["runs"][name][part] == value, f"{part} of recording {name}"
     assert results["batches"] == expected["batches"]
-    if platform.release == "3.5":
-        assert has_parts(results["source_batches"], "kafka_segments ... Spark 4.0")
-    else:
-        assert results["source_batches"] == expected["source_batches"]
+    assert results["source_batches"] == expected["source_batches"]
 
 
-@pytest.mark.skipif(not LOWEST, reason="the lowest versions need Python 3.11 or 3.12")
 @pytest.mark.parametrize("release", ["4.1"])
 def test_the_lowest_versions_pass_the_tests_of_the_gate(platform: Platform, tmp_path: Path) -> None:
     """These include a team's suite and Data Docs. Only what the platform lacks comes from the tests' environment."""
@@ -179,12 +169,12 @@ def test_the_lowest_versions_pass_the_tests_of_the_gate(platform: Platform, tmp_
     platform.run(ROOT, platform.python, "-c", code, *modules, *options)
 
 
-@pytest.mark.parametrize("release", IN_DETAIL)
+@pytest.mark.parametrize("release", PLATFORMS)
 def test_its_spark_submit_needs_few_tasks(platform: Platform, tmp_path: Path) -> None:
     (home,) = platform.python.parents[1].glob("lib/*/site-packages/pyspark")
     events = tmp_path / "events"
     events.mkdir()
-    platform._replace(variables={"SPARK_HOME": str(home)}).run(
+    platform._replace(variables=platform.variables | {"SPARK_HOME": str(home)}).run(
         tmp_path, home / "bin" / "spark-submit", "--master", "local[2]",
         "--conf", "spark.eventLog.enabled=true", "--conf", f"spark.eventLog.dir={events}",
         "--conf", "spark.eventLog.compress=false", "--conf", "spark.eventLog.rolling.enabled=false",
@@ -214,13 +204,13 @@ def test_the_tested_spark_publishes(tmp_path: Path) -> None:
     _check_publishing(TESTED, tmp_path)
 
 
-@pytest.mark.parametrize("release", IN_DETAIL)
+@pytest.mark.parametrize("release", PLATFORMS)
 def test_its_delta_publishes(platform: Platform, tmp_path: Path) -> None:
     platform.run(tmp_path, platform.python.with_name("kafka-transaction-audit"), "set-up")
     _check_publishing(platform, tmp_path)
 
 
-@pytest.mark.parametrize("release", ["3.5"])
+@pytest.mark.parametrize("release", ["4.1"])
 def test_its_delta_shows_the_history_of_a_table(platform: Platform, tmp_path: Path) -> None:
     platform.run(tmp_path, platform.python.with_name("kafka-transaction-audit"), "set-up")
     program = shutil.copy(Path(__file__).with_name("history_in_session.py"), tmp_path)

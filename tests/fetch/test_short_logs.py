@@ -2,6 +2,7 @@
 
 import json
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -16,7 +17,6 @@ from pipeline.model.errors import AuditError
 from schemas.codes import TXN_TOPIC
 from tests.fetch.served import Log, Served
 from tests.support import builders, harness
-from tests.support.archives import unpack_archive
 from tests.support.doubts import list_doubts
 from tests.support.shared_fixtures import shared_fixture
 

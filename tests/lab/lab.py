@@ -249,7 +249,7 @@ class Lab:
         """Returns the state of an id, or "" while the brokers disagree about its coordinator."""
         try:
             return self.ask.fetch_state(transactional_id)
-        except (CoordinatorLoadInProgressError, CoordinatorNotAvailableError, NotCoordinatorError):
+        except CoordinatorLoadInProgressError, CoordinatorNotAvailableError, NotCoordinatorError:
             self.ask.close()
             self._questions = None
             return ""

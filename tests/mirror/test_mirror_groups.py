@@ -2,6 +2,7 @@
 
 import struct
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -11,7 +12,6 @@ from schemas.codes import OFFSETS_TOPIC
 from schemas.mirror import MIRROR_OFFSET
 from tests.mirror.clusters import HidingCluster
 from tests.support import builders
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 

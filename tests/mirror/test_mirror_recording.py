@@ -2,13 +2,13 @@
 
 from collections import Counter
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
 import kafka_transaction_audit as kta
 from jobs import cli
 from tests.lab.mirror.truth import check_run, read_seen
-from tests.support.archives import unpack_archive
 
 
 @pytest.fixture

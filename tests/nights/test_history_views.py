@@ -15,7 +15,6 @@ from pipeline.model.errors import UsageError
 from pipeline.model.installation import ROOT
 from pipeline.model.query import Span
 from pipeline.run.view_files import PLACEHOLDER, write_view_files
-from pipeline.spark_compat import collect_arrow
 from pipeline.storage.tables import stored
 from pipeline.storage.tables.history import read_progress
 from pipeline.storage.tables.history_parts import write_history_parts
@@ -148,7 +147,7 @@ def test_a_catalog_gets_the_views(spark, tmp_path):
     assert silver.TRANSACTION.history_view_name in description
 
     def query(text):
-        return collect_arrow(spark.sql(text.replace("FROM ", "FROM nights.")))
+        return spark.sql(text.replace("FROM ", "FROM nights.")).toArrow()
 
     run = kta.open_run(output, spark=spark)
     for table in (bronze.SIDECAR, silver.LSO):

@@ -6,6 +6,7 @@ import shutil
 from collections import Counter
 from itertools import accumulate
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -27,7 +28,6 @@ from tests.planting.copied import split
 from tests.spark.audits import run_audit
 from tests.storage.tables.test_stored_series import assert_engines_agree
 from tests.support import cuts, log_layout
-from tests.support.archives import unpack_archive
 from tests.support.metrics import find_highest_counts
 from tests.support.other_engines import (
     WITH_HISTORY,

@@ -8,6 +8,7 @@ import random
 import shutil
 from dataclasses import replace
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -26,7 +27,6 @@ from tests.lab.operations.record import record
 from tests.lab.operations.schedule import HEALTHY_DAYS
 from tests.lab.operations.sequel import repair_hang, truncate_again
 from tests.lab.operations.truth import Recording
-from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.timeout(2400)]
 

@@ -1,6 +1,7 @@
 """Counts of real applications whose evidence the cleaner or Kafka Streams has removed."""
 
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -10,7 +11,6 @@ from pipeline.applications.detectors.declared_application import list_obstacles
 from pipeline.settings.config import Config
 from tests.spark.audits import run_audit
 from tests.support import harness
-from tests.support.archives import unpack_archive
 from tests.support.shared_fixtures import shared_fixture
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark]

@@ -16,6 +16,7 @@ import sys
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
+from shutil import unpack_archive
 from typing import NamedTuple
 from unittest import mock
 
@@ -29,7 +30,6 @@ from pipeline.run.verdict import rejudge
 from schemas import gold
 from tests.lab.lab import AUDIT_SETTINGS, SETTLED_S
 from tests.lab.mishaps import BILLING, FAULT_NIGHT, LATE_TOPIC, LONE_TOPICS, Mishap, Night, record
-from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(2400)]
 OTHER_TOPICS = ("receipts", f"{BILLING}-in", f"{BILLING}-out")

@@ -6,6 +6,7 @@ import random
 import shutil
 from itertools import accumulate
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -13,7 +14,6 @@ from tests.applications.true_records import check_ranges
 from tests.nights.test_series_audits import audit_night, index_alarms
 from tests.planting.copied import read_checkpoint, split
 from tests.support import cuts, harness, log_layout
-from tests.support.archives import unpack_archive
 from tests.support.score import format_finding
 
 pytestmark = [pytest.mark.slow, pytest.mark.spark, pytest.mark.full]

@@ -13,7 +13,6 @@ import pytest
 from jobs import sql
 from pipeline.model.installation import ROOT
 from pipeline.silver.views import list_expressions
-from pipeline.spark_compat import create_frame
 from schemas import DOCUMENTED
 from tests.support import harness
 from tests.support.recordings import recording
@@ -52,7 +51,7 @@ def ask(spark):
         query = sql.resolve_question(str(question))
         for table in DOCUMENTED.values():
             if re.search(rf"\b{table.view_name}\b", query):
-                rows = create_frame(session, audits[name][table.name], table.ddl())
+                rows = session.createDataFrame(audits[name][table.name], table.ddl())
                 if added := (added_rows or {}).get(table.view_name):
                     rows = rows.unionByName(session.sql(added), allowMissingColumns=True)
                 shown = (

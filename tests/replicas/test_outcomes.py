@@ -1,6 +1,7 @@
 """The replicas of a compacted log give the same outcomes, or the audit says which broker differs."""
 
 from dataclasses import replace
+from shutil import unpack_archive
 from typing import NamedTuple
 
 import pytest
@@ -20,7 +21,6 @@ from tests.collect import collecting
 from tests.replicas.cleaners import COPIES, RECORDINGS, run_cleaners
 from tests.replicas.written import STEP_MS, Case, Replica, write_case
 from tests.support import builders, harness, log_layout
-from tests.support.archives import unpack_archive
 from tests.support.counts import choose_count
 from tests.support.following import follow, follow_findings
 from tests.support.shared_fixtures import shared_fixture

@@ -1,6 +1,7 @@
 """Records that one run has read and a later leader lacks are a loss, and nothing else is."""
 
 from dataclasses import replace
+from shutil import unpack_archive
 from typing import NamedTuple
 
 import pytest
@@ -19,7 +20,6 @@ from tests.replicas.cleaners import RECORDINGS
 from tests.replicas.series import Series
 from tests.spark.audits import list_findings, run_audit
 from tests.support import builders, log_layout
-from tests.support.archives import unpack_archive
 from tests.support.builders import ABORT, COMMIT, NOW_MS
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]

@@ -1,12 +1,13 @@
 """What the reports, `show` and a series of nights say about a replica that has missed a marker."""
 
+from shutil import unpack_archive
+
 import pytest
 
 from jobs import cli
 from tests.replicas.cleaners import RECORDINGS
 from tests.replicas.written import Case, write_case
 from tests.spark.audits import list_findings, run_audit
-from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 

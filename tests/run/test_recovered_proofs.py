@@ -2,6 +2,7 @@
 
 import re
 from pathlib import Path
+from shutil import unpack_archive
 
 from pipeline.model.installation import ROOT
 from pipeline.model.version import VERSION
@@ -9,7 +10,6 @@ from pipeline.run import recovered_proofs
 from pipeline.storage.tables import stored
 from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
-from tests.support.archives import unpack_archive
 
 
 def test_a_recovered_proof_has_the_rule_version_that_its_release_stored(tmp_path):

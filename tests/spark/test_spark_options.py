@@ -6,12 +6,13 @@ import os
 import shlex
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from pipeline import spark_compat
 from pipeline.model.errors import UsageError
-from pipeline.spark import allocator, java, options, session, versions
+from pipeline.spark import allocator, java, options, session, tuning, versions
 
 
 @pytest.mark.parametrize(
@@ -103,7 +104,7 @@ def test_the_sources_of_a_setting_have_sparks_order(
 
 
 @pytest.mark.parametrize(
-    ("version", "advice"), [("3.4.4", "SPARK_HOME$"), ("4.9.1-amzn-0", "spark-submit$")]
+    ("version", "advice"), [("4.0.5", "SPARK_HOME$"), ("4.9.1-amzn-0", "spark-submit$")]
 )
 def test_refuses_a_spark_home_of_another_release(
     spark_home: Path, version: str, advice: str
@@ -120,9 +121,11 @@ def test_refuses_a_spark_home_without_spark(spark_home: Path) -> None:
 
 
 def test_refuses_an_old_spark(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyspark.__version__", "3.4.4")
-    with pytest.raises(UsageError, match=r"3\.5\b.*3\.4\.4"):
+    monkeypatch.setattr("pyspark.__version__", "4.0.5")
+    with pytest.raises(UsageError, match=r"4\.1\b.*4\.0\.5"):
         spark_compat.check_pyspark()
+    with pytest.raises(UsageError, match=r"4\.0\.5"):
+        tuning.tune_session(Mock(), 0)  # A session that the user passes.
 
 
 def test_workers_keep_their_arrays_unless_the_user_says_otherwise() -> None:

@@ -29,6 +29,12 @@ def install_from_conda(package: str, folder: Path) -> None:
     _run("micromamba", "create", "--yes", "--prefix", folder, *channel, package)
 
 
+def install_java(version: int) -> Path:
+    """Returns the home of a whole JDK, for a program that does not run on the machine's Java."""
+    install = partial(install_from_conda, f"openjdk={version}")
+    return install_once(f"openjdk-{version}", install) / "lib/jvm"
+
+
 def find_weed() -> str:
     install = partial(install_from_conda, f"seaweedfs={SEAWEEDFS_VERSION}")
     name = f"seaweedfs-{SEAWEEDFS_VERSION}"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from shutil import unpack_archive
 from unittest import mock
 
 import pytest
@@ -15,7 +16,6 @@ import pytest
 from pipeline.model.errors import UnsupportedEnvironment
 from pipeline.spark import session
 from pipeline.storage import store
-from tests.support.archives import unpack_archive
 
 RELEASES = ["9a8810f", "afb2346", "185c43f2"]
 SERIES = "64369160"

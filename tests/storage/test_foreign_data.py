@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 from pathlib import Path
+from shutil import unpack_archive
 from uuid import uuid4
 
 import pyarrow as pa
@@ -27,7 +28,6 @@ from tests.fetch.served import Log, Served
 from tests.jobs.test_set_up import installs  # noqa: F401 - a fixture
 from tests.mirror.conftest import world  # noqa: F401 - a fixture
 from tests.support import builders
-from tests.support.archives import unpack_archive
 
 NO_RETENTION = {"delta.deletedFileRetentionDuration": "interval 0 seconds"}
 

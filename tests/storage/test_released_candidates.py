@@ -6,6 +6,7 @@ archive has the `output` of one incremental audit. Never write the archive with 
 
 import random
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -18,7 +19,6 @@ from pipeline.storage.tables.history import History
 from pipeline.storage.tables.run_tables import RunTables
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
 from tests.applications.simulated import Broker
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 

@@ -7,6 +7,7 @@ and the settings of Wednesday, when `relay` lost another record. Never write the
 
 import json
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 from deltalake import DeltaTable
@@ -22,7 +23,6 @@ from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from tests.spark.audits import run_audit
 from tests.storage.released import read_statuses
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 

@@ -5,6 +5,7 @@ copy of that broker, after the three hangs were aborted. Never write the archive
 """
 
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -16,7 +17,6 @@ from pipeline.run.verdict import rejudge
 from pipeline.storage.tables.history import History
 from pipeline.storage.tables.run_tables import RunTables
 from tests.storage.released import read_statuses
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 

@@ -7,6 +7,7 @@ wrote `accepted.yaml`. `shipping` had lost another record by then, which was not
 
 import uuid
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -20,7 +21,6 @@ from pipeline.storage.tables.history import History
 from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from tests.storage.released import read_statuses
-from tests.support.archives import unpack_archive
 from tests.team.service import ORDERS, SharedKafka, declare_relay
 
 pytestmark = pytest.mark.slow

@@ -5,6 +5,7 @@ declaration of `SETTINGS`. It also has the tables `published` from them. Never w
 """
 
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 from deltalake import DeltaTable
@@ -19,7 +20,6 @@ from pipeline.storage.tables import stored
 from pipeline.storage.tables.history import History
 from pipeline.storage.tables.run_tables import RunTables
 from tests.storage.released import read_statuses
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 SETTINGS = {

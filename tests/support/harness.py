@@ -5,6 +5,7 @@
 """
 
 from dataclasses import dataclass
+from functools import cached_property
 
 from pipeline.bronze.ingest.redaction import redact_plan
 from pipeline.bronze.inputs.plan import build_plan
@@ -19,7 +20,7 @@ from schemas import bronze, silver
 from tests.support.harness_tables import Tables
 from tests.support.safe_advice import check_advice
 from tests.support.shared_frames import share_jobs
-from tests.support.shared_spark import cached_answer, get_spark, map_together
+from tests.support.shared_spark import get_spark, map_together
 
 
 def find(root, config=None):
@@ -95,7 +96,7 @@ class Audit(Facts):
     expected_markers = _rows_of(silver.TRANSACTION_PARTITION)
     offsets = _rows_of(silver.COMMITTED_OFFSET)
 
-    @cached_answer
+    @cached_property
     def findings(self):
         return [finding.to_row() | {"status": "new"} for finding in self.detect()]
 

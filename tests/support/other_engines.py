@@ -13,7 +13,6 @@ import pyarrow as pa
 
 import kafka_transaction_audit as kta
 from kafka_transaction_audit.runs import convert_rows
-from pipeline.spark_compat import collect_arrow
 from schemas import DOCUMENTED
 from schemas.table import DUCKDB_VIEWS, SPARK_VIEWS, OneRun, Table
 from tests.storage.programs import install_once
@@ -55,7 +54,7 @@ def open_in_spark(spark, output: str | Path) -> Query:
     plain = spark.newSession()
     for statement in Path(output, SPARK_VIEWS).read_text().split(";"):
         plain.sql(statement)
-    return lambda query: collect_arrow(plain.sql(query))
+    return lambda query: plain.sql(query).toArrow()
 
 
 def assert_view_is_table(query: Query, run: kta.Run, table: Table) -> int:

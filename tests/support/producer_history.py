@@ -15,7 +15,7 @@ from pipeline.storage.tables.spark_reader import make_local_frame
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from schemas import bronze
 from tests.support.builders import ABORT
-from tests.support.shared_spark import Asker, cached_answer, get_spark
+from tests.support.shared_spark import Asker, get_spark
 
 PartitionTransaction = namedtuple(
     "PartitionTransaction", partition_txns.build_partition_txns((), 0, False)
@@ -74,7 +74,7 @@ class History:
         rows = partition_txns.build_partition_txns([to_record_batch(self.batches)], **self.replica)
         return [PartitionTransaction(**row) for row in list_rows(rows)]
 
-    @cached_answer
+    @cached_property
     def events(self):
         get_row = itemgetter(*parse_ddl(_BATCHES).names)
         rows = [

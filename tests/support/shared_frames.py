@@ -52,7 +52,7 @@ class SharedSession:
 class _Call(NamedTuple):
     """A call of a method. A `target` of None stands for the session."""
 
-    target: "_Frame | None"
+    target: _Frame | None
     method: str
     arguments: tuple
     keywords: dict

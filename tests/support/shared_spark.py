@@ -159,17 +159,6 @@ class Asker:
         return rows if is_sorted else _reverse(rows)
 
 
-def cached_answer(function):
-    """A `cached_property` that may wait for Spark. That of Python 3.11 holds one lock for all instances."""
-
-    def get(self):
-        if function.__name__ not in vars(self):
-            vars(self)[function.__name__] = function(self)
-        return vars(self)[function.__name__]
-
-    return property(get, doc=function.__doc__)
-
-
 def _reverse(rows):
     return rows.take(np.arange(len(rows))[::-1])
 

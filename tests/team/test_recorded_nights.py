@@ -4,6 +4,7 @@ import json
 import shutil
 from collections import defaultdict
 from pathlib import Path
+from shutil import unpack_archive
 from typing import NamedTuple
 
 import pytest
@@ -18,7 +19,6 @@ from tests.applications.delivery.simulated_pipelines import check_counts
 from tests.lab.team import record
 from tests.lab.team.applications import ORDERS
 from tests.lab.team.record import LONG_DELAY_S, RELAYS, SHORT_DELAY_S, SINKS, STREAMS
-from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 FAULTY = {STREAMS[1], RELAYS[1], SINKS[1]}

@@ -10,9 +10,9 @@ jobs:
           repository: ${{ vars.AUDIT_REPOSITORY }}
           path: audit-tool
       - uses: actions/setup-java@v4
-        with: {distribution: temurin, java-version: "17"}
+        with: {distribution: temurin, java-version: "25"}
       - uses: actions/setup-python@v5
-        with: {python-version: "3.11"}
+        with: {python-version: "3.14"}
       - uses: actions/cache@v4
         with:
           path: audit-tool/.venv

@@ -1,12 +1,12 @@
 exactly-once:
-  image: eclipse-temurin:17-jdk
+  image: python:3.14-trixie
   variables:
     KAFKA: kafka_2.13-4.1.0
   cache:
     key: {files: [ci/audit.version]}
     paths: [audit-tool/.venv]
   before_script:
-    - apt-get update && apt-get install -y --no-install-recommends python3 python3-venv git curl procps
+    - apt-get update && apt-get install -y --no-install-recommends openjdk-25-jdk-headless procps
     - git init -q audit-tool  # The cache may have made this folder, so git clone would refuse it.
     - git -C audit-tool fetch --depth 1 "$AUDIT_REPOSITORY" HEAD
     - git -C audit-tool checkout -q --force FETCH_HEAD

@@ -11,7 +11,7 @@ rules:
   - apiGroups: [""]
     resources: [pods, services, configmaps, persistentvolumeclaims]
     verbs: [create, get, list, watch, update, patch, delete, deletecollection]
-  - apiGroups: [networking.k8s.io]  # Spark 4.2 makes a network policy for each application.
+  - apiGroups: [networking.k8s.io]  # Spark makes a network policy for each application.
     resources: [networkpolicies]
     verbs: [create, get, patch, delete]
 ---

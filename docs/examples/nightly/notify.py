@@ -100,7 +100,7 @@ def post(message: str, url: str) -> None:
         cause = f"the chat answered {error.code}"
     except OSError as error:
         cause = str(error)
-    except (ValueError, HTTPException):
+    except ValueError, HTTPException:
         cause = "WEBHOOK_URL is not the address of a web server"
     sys.exit(f"notify.py: the message was not delivered: {cause}")
 
@@ -115,7 +115,7 @@ def main() -> None:
     arguments = parser.parse_args()
     try:
         message = describe_run(json.load(sys.stdin), arguments.pages)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         message = f"Kafka transaction audit: NO RESULT for {arguments.pages}\n{arguments.otherwise}"
     if arguments.note:
         message += f"\n{arguments.note}"

@@ -87,7 +87,7 @@ def _read_csv(lines: Sequence[Line]) -> list[dict[str, str]]:
             names = next(rows, [])
             if len(names) > 1 and any(_simplify(name) in _MESSAGES for name in names):
                 return [dict(zip(names, row, strict=True)) for row in rows if row]
-        except (csv.Error, ValueError):
+        except csv.Error, ValueError:
             continue
     return []
 

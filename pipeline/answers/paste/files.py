@@ -32,7 +32,7 @@ def read_text_file(file: str) -> str:
             content = _read_after_hole(stream, file)
         if content.startswith(_GZIP):
             content = _read_after_hole(gzip.GzipFile(fileobj=io.BytesIO(content)), file)
-    except (gzip.BadGzipFile, EOFError, zlib.error):
+    except gzip.BadGzipFile, EOFError, zlib.error:
         raise UsageError(f"--from {file} is a damaged or incomplete gzip file") from None
     except OSError as error:
         raise UsageError(f"--from {file}: {error.strerror}") from None

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import TypeVar
 
 from pipeline.answers import questions
 from pipeline.answers.answer import Aside, Fact, Part, SubjectAnswer, Word
@@ -67,7 +66,6 @@ from pipeline.report.words import MAX_NAMED, join_some, name_partition
 
 MAX_QUESTIONS = 10
 """How many subjects of a pasted text are answered."""
-_RefusalT = TypeVar("_RefusalT")
 
 
 def answer_text(copies: Sequence[CopyTables], paste: Paste) -> list[SubjectAnswer]:
@@ -235,10 +233,10 @@ def _answer_resets(copy: CopyTables, paste: Paste) -> SubjectAnswer:
     return result
 
 
-def _answer_refusals(
+def _answer_refusals[RefusalT](
     copy: CopyTables,
-    refusals: Sequence[_RefusalT],
-    describe: Callable[[CopyTables, _RefusalT], Fact],
+    refusals: Sequence[RefusalT],
+    describe: Callable[[CopyTables, RefusalT], Fact],
 ) -> SubjectAnswer:
     result = SubjectAnswer([describe(copy, refusal) for refusal in refusals[:MAX_QUESTIONS]])
     result.facts.sort(key=lambda fact: fact.label is not Word.LOST)

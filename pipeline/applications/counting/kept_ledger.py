@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Any, NamedTuple
 
-from pipeline.model.query import Argument, Query, RowT, Select, Span, format_list
+from pipeline.model.query import Argument, Query, Select, Span, format_list
 from pipeline.silver.facts import Facts
 from schemas.applications import (
     INPUT_SUMMARY,
@@ -145,7 +145,9 @@ def recall_ledger(facts: Facts, *, needs_purged: bool = False) -> Facts:
 class _SelectFromKept:
     select: Select
 
-    def __call__(self, query: Query[RowT], /, **arguments: Argument) -> Iterator[RowT]:
+    def __call__[RowT: tuple[Any, ...]](
+        self, query: Query[RowT], /, **arguments: Argument
+    ) -> Iterator[RowT]:
         return self.select(_redirect(query), **arguments)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
@@ -148,10 +148,9 @@ def find_earlier_run(run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplicat
     return EarlierRun(None, 0, {}, {}, {})
 
 
-_Row = TypeVar("_Row", Delivery, OutputState)
-
-
-def _keep_continued(logs: PipelineLogs, rows: list[_Row]) -> dict[Partition, _Row]:
+def _keep_continued[Row: (Delivery, OutputState)](
+    logs: PipelineLogs, rows: list[Row]
+) -> dict[Partition, Row]:
     """Leaves out the partitions that were created again or truncated."""
     continued = {}
     for row in rows:

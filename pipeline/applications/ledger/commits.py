@@ -111,7 +111,8 @@ class OffsetsTxns:
         """Returns a number that places each pair among the transactions, by producer and then by offset."""
         producer_ranks = self._producer_ids.searchsorted(producer_ids)
         offset_ranks = self._first_offsets.searchsorted(offsets, "right")
-        return producer_ranks * (len(self._first_offsets) + 1) + offset_ranks
+        ranks: Longs = producer_ranks * (len(self._first_offsets) + 1) + offset_ranks
+        return ranks
 
 
 def _describe(commits: pa.RecordBatch, txns: pa.RecordBatch, log: LedgerLog) -> pa.RecordBatch:

@@ -223,7 +223,7 @@ class _SortedCommits:
         """Returns where this night's counts in a log begin and end. A carried commit needs only its lag."""
         is_new = self._is_new[rows]
         starts = np.maximum(self.first[rows][is_new], log_start)
-        offsets = np.append(starts, self.committed[rows][is_new | self.is_latest[rows]])
+        offsets: Longs = np.append(starts, self.committed[rows][is_new | self.is_latest[rows]])
         return offsets[offsets >= 0]
 
     def _find_previous_rows(self, took_effect: Mask) -> Longs:

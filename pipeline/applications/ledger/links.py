@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -19,8 +18,6 @@ from pipeline.replay.columns import LOW, Longs, Mask
 from pipeline.storage.arrow_arrays import to_longs
 from schemas.applications import LedgerOutcome, Link
 from schemas.codes import ControlType
-
-Code = TypeVar("Code", bound=StrEnum)
 
 LINK_COLUMNS = (
     "producer_id",
@@ -73,7 +70,7 @@ def name_outcomes(control_types: pa.Array) -> pa.Array:
     )
 
 
-def choose_codes(conditions: Mapping[Code, Mask]) -> pa.Array:
+def choose_codes[Code: StrEnum](conditions: Mapping[Code, Mask]) -> pa.Array:
     """Returns for each row the first code whose condition holds, or null."""
     masks = list(conditions.values())
     numbers = np.full(len(masks[0]), len(masks))

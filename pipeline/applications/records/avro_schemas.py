@@ -61,5 +61,5 @@ def _convert_leniently(convert: Callable[..., object], value: object, *schemas: 
         return OutOfRange()
     try:
         return convert(value, *schemas)
-    except (ArithmeticError, KeyError, TypeError, ValueError):
+    except ArithmeticError, KeyError, TypeError, ValueError:
         return value if isinstance(value, str) else OutOfRange()

@@ -105,6 +105,8 @@ class AvroSchema(NamedTuple):
                     raise ValueError("bytes are left")
             except LimitExceeded as error:
                 raise Undecodable(str(error) + suggest_framing(data)) from None
+            except RecursionError:  # The schema itself has that many levels.
+                raise Undecodable(TOO_DEEP) from None
             except Exception:  # The library raises whatever the wrong bytes lead to.
                 raise Undecodable(NOT_AVRO + suggest_framing(data)) from None
             return decoded[avro_schemas.FIELD]
@@ -246,7 +248,7 @@ class Decoder:
 
         try:
             kind = add(f"{schema_id}.proto", f"schemas/ids/{schema_id}")
-        except (AttributeError, KeyError, TypeError):
+        except AttributeError, KeyError, TypeError:
             raise ValueError("the answer of the registry is not a schema") from None
         if kind == "PROTOBUF":
             return _compile_protobuf(tuple(texts.items()), is_registered=True)

@@ -239,5 +239,5 @@ def _to_rank(part: str, text: bytes) -> int:
             return int(np.int64(int(text)))
         moment = datetime.fromisoformat(text.decode())
         return (moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH) // timedelta(microseconds=1)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise Undecodable(f"{part} is not a whole number or an ISO time") from None

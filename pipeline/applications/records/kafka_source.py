@@ -18,7 +18,6 @@ from pipeline.applications.records.request import LogWindow
 from pipeline.model.query import Span
 from pipeline.silver.record_reader import read_chunks
 from pipeline.silver.run import ActiveRun
-from pipeline.spark_compat import create_frame
 from pipeline.storage.nodes import watch_task
 from pipeline.wire.arrays import Chunk
 from pipeline.wire.errors import WireError
@@ -73,7 +72,7 @@ def is_read_failure(error: Exception) -> bool:
 
 
 def make_empty_source(spark: SparkSession) -> DataFrame:
-    records = create_frame(spark, _RECORD.empty_table())
+    records = spark.createDataFrame(_RECORD.empty_table())
     return _convert_timestamp(records).select(SOURCE_COLUMNS)
 
 

@@ -11,7 +11,6 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql.pandas.types import from_arrow_schema
 
-from pipeline.spark_compat import collect_arrow
 from pipeline.storage.nodes import watch_task
 
 Batches = Iterator[pa.RecordBatch]
@@ -55,7 +54,7 @@ def unpack_rows(parcels: DataFrame, schema: pa.Schema) -> DataFrame:
 
 def unpack_candidates(parcels: DataFrame, schema: pa.Schema, wanted: DataFrame) -> DataFrame:
     """Gives Spark at least the rows that equal a wanted one in its columns. Null equals null."""
-    values = collect_arrow(wanted.distinct().limit(_MAX_WANTED_ROWS))
+    values = wanted.distinct().limit(_MAX_WANTED_ROWS).toArrow()
     if len(values) == _MAX_WANTED_ROWS:
         return unpack_rows(parcels, schema)
     return parcels.mapInArrow(partial(_unpack_candidates, values), from_arrow_schema(schema))

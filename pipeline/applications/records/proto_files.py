@@ -62,7 +62,7 @@ def is_descriptor(text: str) -> bool:
     try:
         content = base64.b64decode(text.strip(), validate=True)
         return bool(descriptor_pb2.FileDescriptorProto.FromString(content).ListFields())
-    except (DecodeError, ValueError):
+    except DecodeError, ValueError:
         return False
 
 

@@ -1,8 +1,7 @@
 """Checks a key or a value against the limits of decoding, before a library builds it in memory.
 
 A few bytes can stand for gigabytes of objects, or nest them so deeply that the process crashes. The libraries have
-no limit on the number of values, and fastavro has none on depth. Most records are too short to exceed a limit, and
-are not looked at.
+no limit on the number of values. Most records are too short to exceed a limit, and are not looked at.
 """
 
 from __future__ import annotations
@@ -18,6 +17,8 @@ from pipeline.wire.errors import WireError
 MAX_VALUES = 1_000_000
 MAX_DEPTH = 200
 """The parser of JSON has the same limit. That of Protobuf is 100."""
+MAX_AVRO_DEPTH = 64
+"""fastavro stops at 200 steps, and a level can take three: a union, the name of a type, and its record."""
 MAX_EMPTY_ITEMS = 1_000
 """The items of Avro arrays that take no bytes, such as nulls."""
 TOO_MANY = f"it has more than {MAX_VALUES:,} values, which is the limit of the audit"
@@ -171,7 +172,7 @@ class AvroLimits:
                 raise WireError("the data ends inside a value")
             if (value_count := value_count + 1) > MAX_VALUES:
                 raise LimitExceeded(TOO_MANY)
-            if len(stack) > MAX_DEPTH + 1:
+            if len(stack) > MAX_AVRO_DEPTH + 1:
                 raise LimitExceeded(TOO_DEEP)
 
 

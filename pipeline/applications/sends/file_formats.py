@@ -212,7 +212,7 @@ def _read_csv_batches(file: File, header: _Header) -> Iterator[tuple[pa.RecordBa
             if breaks_in_row.any():
                 _check_quotes(batch, header, lines)
             yield batch, lines
-            next_row = rows[-1] + 1
+            next_row = int(rows[-1]) + 1
             breaks += breaks_in_row.sum()
     for odd_row in odd_rows:
         if odd_row.number >= next_row:

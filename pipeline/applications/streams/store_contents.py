@@ -26,7 +26,7 @@ from pipeline.applications.streams.store_hashes import (
 from pipeline.bronze.ingest.shares import count_cores, pickle_share, send_to_shares
 from pipeline.bronze.ingest.tasks import balance_tasks
 from pipeline.bronze.inputs.store_folder import StoreFolder
-from pipeline.model.query import Query, RowT
+from pipeline.model.query import Query
 from pipeline.silver.record_reader import list_record_tasks, make_hash_key, share_rate
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.nodes import watch_task
@@ -245,7 +245,7 @@ class ContentReader:
         """Whether the second pass has decoded every record of the first."""
         return (record_count or 0) == self._record_counts[replica_id]
 
-    def _fetch(
+    def _fetch[RowT: tuple[Any, ...]](
         self, query: Query[RowT], hashes: DataFrame, replica_ids: Collection[int], **arguments: Any
     ) -> list[RowT]:
         frames = {"hashes": hashes, "partition_txn": self._read_txns(replica_ids)}

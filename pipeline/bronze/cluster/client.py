@@ -16,7 +16,7 @@ import ssl
 import struct
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from kafka import errors
 from kafka.net.sasl import get_sasl_mechanism, msk, oauth
@@ -50,9 +50,7 @@ from pipeline.model.attempts import grow_pauses, retry
 from pipeline.model.grouping import group_rows
 from pipeline.model.version import VERSION
 
-_T = TypeVar("_T")
-_Place = TypeVar("_Place", PartitionInfo, TopicPartition)
-Answers = dict[TopicPartition, _T | Refusal]
+type Answers[Answer] = dict[TopicPartition, Answer | Refusal]
 
 _REGION_IN_HOST = re.compile(
     r"\.([a-z]{2,4}(?:-[a-z]+)+-[0-9]+)(?:\.[a-z]+)?\.amazonaws\.com(?:\.cn)?\.?$"
@@ -421,7 +419,7 @@ class Client:
             self._channels[broker, address] = _Channel(self.connection, broker, address)
         return self._channels[broker, address]
 
-    def _ask_any(self, ask: Callable[[_Channel], _T]) -> _T:
+    def _ask_any[Answer](self, ask: Callable[[_Channel], Answer]) -> Answer:
         """Waits briefly if no broker answers, but only once for each outage."""
         try:
             answer = retry(
@@ -436,7 +434,7 @@ class Client:
         self._is_cluster_down = False
         return answer
 
-    def _ask_in_turn(self, ask: Callable[[_Channel], _T]) -> _T:
+    def _ask_in_turn[Answer](self, ask: Callable[[_Channel], Answer]) -> Answer:
         """Asks the first broker that answers, beginning with those that are connected."""
         channels = [self._get_channel(None, address) for address in self.connection.bootstrap]
         channels += [self._get_channel(*broker) for broker in self._brokers.items()]
@@ -625,7 +623,7 @@ class _Channel:
                 )
             try:
                 mechanism.receive(answer.auth_bytes)
-            except (ValueError, KeyError):
+            except ValueError, KeyError:
                 raise LoginFailed(
                     f"authentication with {sasl.mechanism} failed, because {self} sent an invalid answer."
                 ) from None
@@ -662,7 +660,7 @@ class _Channel:
             if response_type.parse_header(header).correlation_id != self._correlation_id:
                 raise ConnectionError("it answered another request")
             return response_type.decode(frame[header.tell() :])
-        except (ValueError, IndexError, struct.error):
+        except ValueError, IndexError, struct.error:
             raise ConnectionError("its answer is not in Kafka's protocol") from None
 
     def _receive(self, size: int) -> memoryview:
@@ -746,9 +744,9 @@ def _read_error(row: Any) -> Refusal | None:
     return Refusal(error.message or f"error {row.error_code}", error.retriable)
 
 
-def _group_by_topic(
-    partitions: Iterable[_Place], build_row: Callable[[_Place], _T]
-) -> list[tuple[str, list[_T]]]:
+def _group_by_topic[Place: (PartitionInfo, TopicPartition), T](
+    partitions: Iterable[Place], build_row: Callable[[Place], T]
+) -> list[tuple[str, list[T]]]:
     by_topic = group_rows(partitions, lambda partition: partition.topic)
     return [(topic, list(map(build_row, own))) for topic, own in by_topic.items()]
 
@@ -762,7 +760,7 @@ def _name_topics(topic_type: Any, keys: Iterable[TopicPartition] | None) -> list
     ]
 
 
-def _read_partitions(answer: Any, read_row: Callable[[Any], _T]) -> Answers[_T]:
+def _read_partitions[T](answer: Any, read_row: Callable[[Any], T]) -> Answers[T]:
     return {
         TopicPartition(topic.name, row.partition_index): _read_error(row) or read_row(row)
         for topic in answer.topics

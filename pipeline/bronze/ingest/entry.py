@@ -10,7 +10,7 @@ import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
@@ -56,7 +56,7 @@ class EntryRows(NamedTuple):
     columns: Row
 
 
-Entries: TypeAlias = EntryRows | pa.RecordBatch
+type Entries = EntryRows | pa.RecordBatch
 
 
 def list_headers(origin: Task, headers: BatchArrays) -> EntryRows:

@@ -48,7 +48,7 @@ def read_export_rows(task: Task) -> Iterator[Entries]:
         failed_reads.note_tree(place.folder)
         reason = error.reason if is_not_judged(error.reason) else "io"
         damages.append(Damage(0, 0, reason, str(error)))
-    except (pa.ArrowException, OSError, ValueError, TypeError):
+    except pa.ArrowException, OSError, ValueError, TypeError:
         failed_reads.note_tree(place.folder)
         damages.append(Damage(0, 0, "io", "cannot be read as an export"))
     yield list_details(task, "scan", [stats.row(task.name, task.base_offset)])

@@ -211,7 +211,7 @@ def _read_indexes(task: Task, unreadable: list[Row]) -> Iterator[IndexEntries]:
     for kind, path in task.indexes:
         try:
             data = files.read_bounded(path)
-        except (FileNotFoundError, WireError):
+        except FileNotFoundError, WireError:
             continue  # A broker rebuilds an index that is missing or malformed.
         except OSError as error:
             name = posixpath.join(posixpath.dirname(task.name), f"{task.base_offset:020d}.{kind}")

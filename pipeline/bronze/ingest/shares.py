@@ -13,7 +13,6 @@ from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.bronze.ingest.tasks import PART_BYTES, SHARES_PER_CORE, Task, balance_tasks, sum_costs
-from pipeline.spark_compat import create_frame, repartition_by_id
 from pipeline.storage.tables.job_names import name_subject
 
 
@@ -29,7 +28,7 @@ def count_cores(spark: SparkSession) -> int:
 
 def send_to_shares(rows: DataFrame, share_count: int) -> DataFrame:
     """Moves each row to the partition that its column `share` numbers."""
-    return repartition_by_id(rows, share_count, "share")
+    return rows.repartitionById(share_count, "share")
 
 
 def divide_tasks(spark: SparkSession, tasks: Sequence[Task]) -> list[list[Task]]:
@@ -57,7 +56,7 @@ def pickle_as_rows(spark: SparkSession, shares: Sequence[object]) -> DataFrame:
     """Makes one row for each share, with its number in `share` and its content in `packed`."""
     numbers = pa.array(range(len(shares)), pa.int32())
     packed = list(map(pickle_share, shares))
-    return create_frame(spark, pa.table({"share": numbers, "packed": packed}))
+    return spark.createDataFrame(pa.table({"share": numbers, "packed": packed}))
 
 
 def pickle_share(share: object) -> bytes:

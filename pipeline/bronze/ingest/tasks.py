@@ -205,7 +205,7 @@ def _split_task(part_bytes: int, task: Task, index_path: str) -> list[Task]:
                 is_due = starts[-1] + part_bytes <= position <= last_start
                 if is_due and _is_batch_start(file.read_at(position, HEADER.size), offset):
                     starts.append(position)
-    except (OSError, WireError):
+    except OSError, WireError:
         return [task]  # The reader of the whole file reports what is wrong.
     later = task._replace(snapshot=None, earlier_scan=None)
     return [

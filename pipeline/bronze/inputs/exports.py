@@ -35,7 +35,7 @@ def is_export(path: str) -> bool:
     """Returns whether a Parquet file has the columns of Spark's Kafka source."""
     try:
         return set(COLUMNS) <= set(pq.read_schema(path).names)
-    except (pa.ArrowException, OSError, ValueError):
+    except pa.ArrowException, OSError, ValueError:
         return False
 
 
@@ -63,7 +63,7 @@ def _open_delta(folder: str) -> Iterator[Any]:
     try:
         with commits.open_table(folder) as table:
             yield table
-    except (StorageError, pa.ArrowException):
+    except StorageError, pa.ArrowException:
         raise WireError(
             "the Delta table cannot be opened. Its log or its files may be incomplete, "
             "or it may use features that this version cannot read"
@@ -139,7 +139,7 @@ def _collect_partitions(scan: Callable[[], Iterator[pa.Table]]) -> set[tuple[str
         }
     except (WireError, OSError) as error:
         return error
-    except (pa.ArrowException, TypeError, ValueError):
+    except pa.ArrowException, TypeError, ValueError:
         return WireError(
             "either a file of the export is damaged, or its columns have "
             "other types than those of Spark's Kafka source"

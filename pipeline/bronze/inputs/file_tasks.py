@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 from pipeline.storage import threads, workers
 from pipeline.storage.places import PlaceKind, get_kind, is_forward_only
-from pipeline.storage.workers import Result
-
-Item = TypeVar("Item")
 
 SHARE_COST = 5_000
 """The work of one task, counted in small reads of local files. An input with less work needs no Spark job."""
@@ -21,7 +17,7 @@ def estimate_cost(path: str, read_count: int = 1) -> int:
     return read_count * (_REMOTE_READ_COST if get_kind(path) is PlaceKind.REMOTE else 1)
 
 
-def map_here(
+def map_here[Result, Item](
     read: Callable[[Item], Result], items: Iterable[Item], paths: list[str]
 ) -> list[Result]:
     """Reads some items in this process, side by side if any of their paths is remote."""
@@ -31,7 +27,7 @@ def map_here(
     return list(map(read, items))
 
 
-def map_files(
+def map_files[Result, Item](
     read: Callable[[Item], Result],
     items: Iterable[Item],
     get_cost: Callable[[Item], int],

@@ -42,7 +42,7 @@ def check(input_path: str) -> None:
             os.scandir(path).close()
         elif stat.S_ISREG(mode):
             open(path, "rb").close()
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         raise UsageError(
             f"the input {shown} does not exist. Check the path. The input can be {WANTED}"
         ) from None

@@ -84,6 +84,6 @@ def _find_last_position(index_path: str, base_offset: int, size: int) -> int:
     """Returns the last byte position in an index that lies inside the segment, or 0."""
     try:
         index = read_index("index", read_bounded(index_path), base_offset)
-    except (OSError, WireError):
+    except OSError, WireError:
         return 0
     return int(index.value[(index.value >= 0) & (index.value < size)].max(initial=0))

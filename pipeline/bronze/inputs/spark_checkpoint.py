@@ -134,7 +134,7 @@ def read_checkpoint(location: str) -> SparkCheckpoint:
         return _Folder(location).read()
     except UsageError:
         raise UnreadableCheckpoint(CheckpointProblem.NO_CLIENT) from None
-    except (ArrowException, OSError):
+    except ArrowException, OSError:
         if parse_address(location).store is Store.OTHER:
             raise UnreadableCheckpoint(CheckpointProblem.UNKNOWN_SCHEME) from None
         # The storage's own message may hold credentials.
@@ -162,7 +162,7 @@ def _is_long(value: object) -> bool:
 def _decode(line: str, file: str) -> Any:
     try:
         return json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise UnreadableCheckpoint(CheckpointProblem.INCOMPLETE, file) from None
 
 

@@ -159,7 +159,7 @@ def _read_process_id(folder: str) -> str | None:
     try:
         fields = json.loads(read_bounded(os.path.join(folder, _PROCESS_FILE)))
         return str(uuid.UUID(str(fields["processId"])))
-    except (OSError, WireError, ValueError, LookupError, TypeError, RecursionError):
+    except OSError, WireError, ValueError, LookupError, TypeError, RecursionError:
         return None
 
 

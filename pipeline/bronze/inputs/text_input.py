@@ -35,7 +35,6 @@ from pipeline.storage.places import (
     get_stream,
     is_forward_only,
 )
-from pipeline.storage.workers import Result
 from pipeline.wire.dump_text.encoding import UTF_8, detect_encoding, to_utf8
 from pipeline.wire.dump_text.outline import outline_text
 from pipeline.wire.dump_text.reader import is_dump
@@ -118,7 +117,9 @@ def read_texts(files: Sequence[ListedFile]) -> list[Sections | Flaw | None]:
     return map_texts(_try_read_sections, files)
 
 
-def map_texts(read: Callable[[ListedFile], Result], files: Sequence[ListedFile]) -> list[Result]:
+def map_texts[Result](
+    read: Callable[[ListedFile], Result], files: Sequence[ListedFile]
+) -> list[Result]:
     """Returns `read(file)` for each text or section. One task reads all of a compressed stream, in their order."""
 
     def read_unit(unit: list[ListedFile]) -> dict[str, Result]:

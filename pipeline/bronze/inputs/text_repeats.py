@@ -117,6 +117,6 @@ def _digest_batches(place: TextPlace, ends: Collection[int]) -> dict[int, bytes]
                     hasher.update(repr(_identify_batch(batch)).encode())
                     if batch.last_offset in ends:
                         digests[batch.last_offset] = hasher.digest()
-    except (OSError, WireError):
+    except OSError, WireError:
         return {}
     return digests

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from enum import Enum
-from functools import cache, cached_property
+from functools import cached_property
 from operator import attrgetter
 from typing import NamedTuple, assert_never
 
@@ -24,6 +24,7 @@ from pipeline.detect.hangs.hang_assumptions import (
     find_running_copies,
     group_missing_markers,
 )
+from pipeline.detect.markers.clock_differences import ClockDifference
 from pipeline.detect.markers.clock_links import ClockLinks
 from pipeline.detect.markers.unjudged_markers import find_wrong_clocks
 from pipeline.model.finding import Finding
@@ -92,10 +93,14 @@ class CopySigns:
     def __init__(self, facts: Facts, findings: Sequence[Finding]) -> None:
         self.facts = facts
         self._findings = findings
-        # These wait for Spark. A `cached_property` would hold a lock for all instances meanwhile (Python 3.11).
-        self.get_wrong_clocks = cache(lambda: find_wrong_clocks(facts))
-        self.get_clock_links = cache(lambda: ClockLinks(facts))
-        self.get_group_logs = cache(self._read_group_logs)
+
+    @cached_property
+    def wrong_clocks(self) -> dict[int, ClockDifference | None]:
+        return find_wrong_clocks(self.facts)
+
+    @cached_property
+    def clock_links(self) -> ClockLinks:
+        return ClockLinks(self.facts)
 
     @cached_property
     def has_text(self) -> bool:
@@ -121,7 +126,8 @@ class CopySigns:
     def missing_markers(self) -> dict[tuple[int, str, int, int], list[MissingMarker]]:
         return group_missing_markers(self._findings)
 
-    def _read_group_logs(self) -> dict[tuple[int, str], list[_GroupLog]]:
+    @cached_property
+    def group_logs(self) -> dict[tuple[int, str], list[_GroupLog]]:
         groups = {_get_group(row) for row in self._findings if row.group_id is not None}
         return group_rows(self.facts.select(_GROUP_LOGS, groups=sorted(groups)), _get_group)
 
@@ -164,7 +170,7 @@ class FindingSigns:
                 return not self._coverage.is_seen_on_leader
             case Sign.WRONG_CLOCK:
                 # A partition checks only its own markers, but `clock_skew_ms` is then too small for the whole copy.
-                return finding.copy in copy.get_wrong_clocks()
+                return finding.copy in copy.wrong_clocks
             case Sign.UNLINKED_LEADER | Sign.UNLINKED_RUNNING_LEADER:
                 return self._find_unlinked(sign) is not None
             case Sign.UNCHECKED_CLOCKS | Sign.DOUBTFUL_ROWS:
@@ -176,7 +182,7 @@ class FindingSigns:
         if Sign.MARKER_DUE_BY_COPY_TIME in signs:
             return CONFIRM
         if Sign.WRONG_CLOCK in signs:
-            if difference := self._copy.get_wrong_clocks()[self._finding.copy]:
+            if difference := self._copy.wrong_clocks[self._finding.copy]:
                 return f"Do not act on this yet, because {difference.describe()}. {difference.advise()}."
             return "Do not act on this yet, because the brokers' clocks seem to differ."
         for sign in (Sign.UNLINKED_LEADER, Sign.UNLINKED_RUNNING_LEADER):
@@ -231,12 +237,12 @@ class FindingSigns:
             ]
         if not logs:
             return None
-        for row in self._copy.get_group_logs()[_get_group(self._finding)]:
+        for row in self._copy.group_logs[_get_group(self._finding)]:
             commits = facts.replayed_logs[
                 PartitionKey(row.copy, OFFSETS_TOPIC, row.offsets_partition)
             ]
             for log in logs:
-                if not self._copy.get_clock_links().do_agree(commits, log):
+                if not self._copy.clock_links.do_agree(commits, log):
                     return log
         return None
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query, Span
@@ -56,7 +56,6 @@ _TOTALS = Query(
 )
 _OLD_FIRST_BATCHES = replace(_FIRST_BATCHES, span=Span.NIGHTS)
 _OLD_TOTALS = replace(_TOTALS, span=Span.NIGHTS)
-_Row = TypeVar("_Row", bound=FirstBatch | BatchTotals)
 
 
 def read_first_batches(
@@ -73,9 +72,9 @@ def sum_batches(
     return _select(facts, _TOTALS, _OLD_TOTALS, ranges)
 
 
-def _select(
-    facts: Facts, of_run: Query[_Row], of_nights: Query[_Row], places: Iterable[tuple[int, ...]]
-) -> dict[tuple[int, int], _Row]:
+def _select[Row: FirstBatch | BatchTotals](
+    facts: Facts, of_run: Query[Row], of_nights: Query[Row], places: Iterable[tuple[int, ...]]
+) -> dict[tuple[int, int], Row]:
     is_old = group_rows(
         sorted(set(places)), lambda place: place[1] < facts.get_night_log(place[0]).start_offset
     )

@@ -40,7 +40,7 @@ def shows_offsets_topic(client: Client, metadata: Metadata) -> bool:
         if log.leader is not None:
             try:
                 answer = client.describe_producers(log.leader, [log]).get(log.key)
-            except (Unreachable, UnsupportedRequest):
+            except Unreachable, UnsupportedRequest:
                 break
             return not (isinstance(answer, Refusal) and answer.is_missing_right)
     return bool(logs)
@@ -52,7 +52,7 @@ def list_groups(client: Client, patterns: str | None) -> AskedGroups:
     for broker in client.read_metadata(()).brokers:
         try:
             answer = client.list_groups(broker)
-        except (Unreachable, UnsupportedRequest):
+        except Unreachable, UnsupportedRequest:
             answer = None
         if answer is None or isinstance(answer, Refusal):
             groups.unlisted_brokers.append(broker)

@@ -37,7 +37,8 @@ def format_lines(rows: Iterable[Row]) -> list[str]:
     offsets: dict[str, int] = {}
     for row in rows:  # The source can have two copies of one original.
         name = "{target_topic},{partition}".format_map(row)
-        offsets[name] = min(row["resume_offset"], offsets.get(name, row["resume_offset"]))
+        offset: int = row["resume_offset"]
+        offsets[name] = min(offset, offsets.get(name, offset))
     return [f"{name},{offset}\n" for name, offset in offsets.items()]
 
 

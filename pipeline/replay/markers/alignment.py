@@ -153,7 +153,8 @@ class Alignment:
         """Flags the first marker of each transaction, if it has the epoch and the outcome of the decision."""
         first_marker, _ = self._count_markers()
         rows = np.flatnonzero(first_marker >= 0)
-        is_equal = np.equal(self.markers.get_keys(first_marker[rows]), self.expected.get_keys(rows))
+        marker_keys = np.array(self.markers.get_keys(first_marker[rows]))
+        is_equal = marker_keys == np.array(self.expected.get_keys(rows))
         is_regular = np.zeros(len(self.matches), np.bool_)
         is_regular[first_marker[rows]] = is_equal.all(axis=0)
         return is_regular

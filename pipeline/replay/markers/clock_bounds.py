@@ -130,6 +130,7 @@ class ClockBounds:
         prepare_ms = take_or_none(alignment.expected.prepare_ms, alignment.matches)
         end_ms = take_or_none(alignment.expected.end_ms, alignment.matches)
         is_dated = (ms != NONE) & (prepare_ms != NONE)
-        return np.where(
+        distances: Longs = np.where(
             is_dated, ms - np.clip(ms, prepare_ms, np.maximum(prepare_ms, end_ms)), NONE
         )
+        return distances

@@ -86,9 +86,8 @@ class GroupedValues:
     def find(self, keys: Sequence[Longs], values: Longs, side: Literal["left", "right"]) -> Longs:
         """Returns positions in `order`, like `np.searchsorted` within each group. An unknown group gives 0."""
         rank = np.searchsorted(self._values, values, side=side)
-        return np.searchsorted(
-            self._codes, self._groups.find(*keys) * (len(self._values) + 1) + rank
-        )
+        codes: Longs = self._groups.find(*keys) * (len(self._values) + 1) + rank
+        return np.searchsorted(self._codes, codes)
 
 
 class Candidates(NamedTuple):

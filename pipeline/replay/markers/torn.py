@@ -98,12 +98,12 @@ def find_foreign_markers(
     is_questioned[[row.marker for row in foreign]] = False
     matches = partition.alignment.matches
     foreign += [
-        ForeignMarker(marker, matches[marker], alignments[marker], Reason.SURPLUS_ABORT)
+        ForeignMarker(marker, int(matches[marker]), alignments[marker], Reason.SURPLUS_ABORT)
         for marker in find_surplus_aborts(partition, is_questioned)
     ]
     named_markers = {row.marker for row in foreign}
     return foreign + [
-        ForeignMarker(marker, matches[marker], alignments[marker], Reason.MAY_BE_SKIPPED)
+        ForeignMarker(marker, int(matches[marker]), alignments[marker], Reason.MAY_BE_SKIPPED)
         for marker in _find_skipped_by_count(partition, ends_records)
         if marker not in named_markers
     ]

@@ -46,7 +46,8 @@ class _Sequences(NamedTuple):
     def pack_ends(self) -> Longs:
         """Packs the epoch and the last sequence of each data batch into one number that grows with both."""
         low_bits = np.where(self.last == LOW, 0, self.last + _SEQUENCE_ZERO)
-        return np.where(self.is_data, (self.epoch << _SEQUENCE_BITS) + low_bits, LOW)
+        ends: Longs = np.where(self.is_data, (self.epoch << _SEQUENCE_BITS) + low_bits, LOW)
+        return ends
 
 
 class _Ends(NamedTuple):

@@ -143,7 +143,7 @@ class TimeScale:
         for number in range(math.ceil(self.first / step), math.floor(self.last / step) + 1):
             try:
                 moment = datetime.fromtimestamp(number * step / 1000, UTC)
-            except (OverflowError, ValueError, OSError):
+            except OverflowError, ValueError, OSError:
                 continue
             clock = f"{moment:%H:%M:%S}" if step >= 1000 else f"{moment:%H:%M:%S.%f}"[:-3]
             clock = f"{moment:%H:%M}" if step >= 60_000 else clock

@@ -18,7 +18,6 @@ from pipeline.silver import lost_records
 from pipeline.silver.lost_records import StoredPart
 from pipeline.silver.run import ActiveRun
 from pipeline.silver.truncations import Divergence, LostRange, compare_outlines
-from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import RUN
 from pipeline.storage.tables.job_names import name_subject
 from pipeline.storage.tables.spark_reader import format_replica_filter, make_local_frame, to_frame
@@ -72,5 +71,5 @@ def _read_losses(
         logs=make_local_frame(run.spark, logs, lost_records.TRUNCATED_LOGS),
     )
     with name_subject("finding truncated records"):
-        rows = collect_arrow(ranges).to_pylist()
+        rows = ranges.toArrow().to_pylist()
     return group_values((row["number"], build_row(LostRange, row)) for row in rows)

@@ -147,7 +147,7 @@ def read_state(output: str, run_id: str) -> RunState:
     address = store.join(output, FOLDER, run_id, _STATE)
     try:
         return decode_state(store.read_bytes(address))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         raise _describe_damage(address) from None
 
 
@@ -164,7 +164,7 @@ def find_ingest(output: str, run_id: str) -> StoredIngest | None:
         ):
             return None  # Named tuples are stored as arrays, so only new fields at their end do no harm.
         return StoredIngest(decode_state(content), Config.model_validate(record["settings"]))
-    except (FileNotFoundError, KeyError, ValueError):
+    except FileNotFoundError, KeyError, ValueError:
         return None
 
 

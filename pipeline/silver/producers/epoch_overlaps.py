@@ -27,7 +27,6 @@ from pyspark.sql import DataFrame
 from pipeline.model.query import Query, Span
 from pipeline.silver.run import ActiveRun
 from pipeline.silver.totals import HAS_NEW_EPOCH, PARTITION_TOTALS
-from pipeline.spark_compat import collect_arrow
 from pipeline.storage.tables import stored
 from schemas import silver
 from schemas.codes import INTERNAL_TOPICS
@@ -164,7 +163,7 @@ def list_replicas(run: ActiveRun) -> set[int]:
 
 
 def _collect_replica_ids(rows: DataFrame) -> set[int]:
-    return set(collect_arrow(rows.select("replica_id").distinct())["replica_id"].to_pylist())
+    return set(rows.select("replica_id").distinct().toArrow()["replica_id"].to_pylist())
 
 
 def recall_harmless(run: ActiveRun, overlaps: list[Overlap]) -> list[Overlap]:

@@ -112,7 +112,7 @@ def restore_open(
                 epochs[end - 1] = max(epochs[end - 1], _get_coordinator_epoch(entry))
         elif entry.last_offset < unbroken_offset:
             run_number = txns["run_number"][end - 1] + 1 if start < end else 0
-            added.append((end, _build_row(entry, run_number)))
+            added.append((int(end), _build_row(entry, run_number)))
     if not added:
         return txns
     positions = [position for position, _ in added]

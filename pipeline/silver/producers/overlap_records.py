@@ -111,7 +111,7 @@ def _compare_logs(logs: list[_Log]) -> list[Row]:
         offsets = {batch.base_offset for row in overlaps for batch in _select_batches(row)}
         try:
             hashes = _hash_batches(segments, offsets)
-        except (OSError, WireError, AuditError):
+        except OSError, WireError, AuditError:
             # The sign then has a finding, which says that the records could not be read.
             rows += [_build_row(overlap, OverlapResult.UNREADABLE) for overlap in overlaps]
         else:

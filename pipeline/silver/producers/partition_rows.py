@@ -471,7 +471,7 @@ class _TxnJudge:
             alignment,
             to_optional(partition.markers.ms[marker]),
             partition.get_coordinator_time(marker),
-            partition.get_expected_marker(row) if row >= 0 else None,
+            partition.get_expected_marker(int(row)) if row >= 0 else None,
         )
 
     def _find_unmarked_near(self, txn: int) -> list[int]:

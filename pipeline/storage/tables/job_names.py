@@ -12,15 +12,11 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple, ParamSpec, TypeVar
-
-from pipeline.spark_compat import inherit_job_properties
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-Parameters = ParamSpec("Parameters")
-Result = TypeVar("Result")
 
 DESCRIPTION = "spark.job.description"
 
@@ -91,7 +87,7 @@ def name_code(code: Callable[..., object]) -> str:
 class JobThreads(ThreadPoolExecutor):
     """Threads whose Spark jobs have the name, the job group and the tags of the thread that submits the work."""
 
-    def submit(
+    def submit[**Parameters, Result](
         self,
         function: Callable[Parameters, Result],
         /,
@@ -100,7 +96,10 @@ class JobThreads(ThreadPoolExecutor):
     ) -> Future[Result]:
         work: Callable[[], Result] = partial(function, *arguments, **keywords)
         if name := _current.get():
-            work = inherit_job_properties(name.spark, work)
+            from pyspark import inheritable_thread_target
+
+            # The jobs of that thread get this thread's group, description, pool and tags.
+            work = inheritable_thread_target(name.spark)(work)
         return super().submit(copy_context().run, work)
 
 

@@ -66,5 +66,5 @@ def read_written_counts(output: str, run_id: str) -> dict[str, int]:
     try:
         content = store.read_bytes(store.join(output, STEPS, run_id, "replay.json"))
         return dict(json.loads(content)["rows"])
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
+    except FileNotFoundError, ValueError, KeyError, TypeError:
         return {}

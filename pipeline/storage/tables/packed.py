@@ -9,14 +9,11 @@ from __future__ import annotations
 import pickle
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Generic, TypeVar
 
-Key = TypeVar("Key")
-Value = TypeVar("Value")
 _PAGE_VALUES = 64
 
 
-class PackedList(Generic[Value]):
+class PackedList[Value]:
     """Holds values in compressed pages, so that a task unpacks only the pages with its own."""
 
     def __init__(self, values: Sequence[Value]) -> None:
@@ -33,7 +30,7 @@ class PackedList(Generic[Value]):
         return self._unpacked[page][position]
 
 
-class PackedMapping(Mapping[Key, Value]):
+class PackedMapping[Key, Value](Mapping[Key, Value]):
     """Does the same for values with keys. The items that one task needs should follow each other."""
 
     def __init__(self, items: Iterable[tuple[Key, Value]]) -> None:

@@ -17,9 +17,8 @@ from pyspark.sql.types import ArrayType, DataType, StructType
 import schemas
 from pipeline.model import row_limit
 from pipeline.model.memo import Memo
-from pipeline.model.query import PARAMETER, Argument, Cuts, Query, RowT, build_row
+from pipeline.model.query import PARAMETER, Argument, Cuts, Query, build_row
 from pipeline.model.row_limit import RowCount, RowLimit
-from pipeline.spark_compat import collect_arrow, make_nullable, prepare_for_joins
 from pipeline.storage import store
 from pipeline.storage.arrow import parse_ddl
 from pipeline.storage.tables.cluster_failures import needs_new_rows
@@ -53,7 +52,9 @@ class RunQueries:
         """Removes its views from the session, which may be the user's."""
         self._views.close()
 
-    def select(self, query: Query[RowT], /, **arguments: Argument) -> Iterator[RowT]:
+    def select[RowT: tuple[Any, ...]](
+        self, query: Query[RowT], /, **arguments: Argument
+    ) -> Iterator[RowT]:
         """See `Select`."""
         frozen = freeze_arguments(query, arguments)
         if lacks_rows(
@@ -98,7 +99,7 @@ class RunQueries:
     def _keep_result(self, query: Query[Any], inputs: Arguments) -> str:
         """Returns a view of the result."""
         with _plan_query(self._spark, query, self._open_views(query, inputs), inputs) as rows:
-            return self._views.enter_context(register_view(keep_rows(prepare_for_joins(rows))))
+            return self._views.enter_context(register_view(keep_rows(rows)))
 
     def _fetch_limited(self, query: Query[Any], limit: RowLimit, arguments: Arguments) -> pa.Table:
         def fetch(sql: str, row_type: type = query.row_type) -> pa.Table:
@@ -182,7 +183,7 @@ def register_view(rows: DataFrame) -> Iterator[str]:
         rows.sparkSession.catalog.dropTempView(name)
 
 
-def select_from_frames(
+def select_from_frames[RowT: tuple[Any, ...]](
     query: Query[RowT], spark: SparkSession, frames: Mapping[str, DataFrame], arguments: Arguments
 ) -> Iterator[RowT]:
     """Runs a query on tables that are not stored."""
@@ -200,12 +201,11 @@ def fetch_rows(
     with _plan_query(spark, query, views, arguments) as rows:
         if any(_holds_struct(field.dataType) for field in rows.schema):
             # Arrow refuses a null struct whose fields are declared not null.
-            rows = rows.select(
-                *(rows[field.name].cast(make_nullable(field.dataType)) for field in rows.schema)
-            )
+            fields = rows.schema.toNullable()
+            rows = rows.select(*(rows[field.name].cast(field.dataType) for field in fields))
         if query.keep is not None:
             rows = rows.mapInArrow(partial(_filter_batches, query), rows.schema)
-        return collect_arrow(rows)
+        return rows.toArrow()
 
 
 @contextmanager
@@ -292,7 +292,7 @@ def _filter_batches(
         yield batch.filter(pa.array(is_kept, pa.bool_()))
 
 
-def iterate_rows(query: Query[RowT], rows: pa.Table) -> Iterator[RowT]:
+def iterate_rows[RowT: tuple[Any, ...]](query: Query[RowT], rows: pa.Table) -> Iterator[RowT]:
     """Converts the result of a query, a few rows at a time."""
     batches: Sequence[pa.RecordBatch] = rows.to_batches(_PYTHON_ROWS)
     return (build_row(query.row_type, row) for batch in batches for row in batch.to_pylist())

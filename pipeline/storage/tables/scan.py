@@ -19,7 +19,6 @@ from pipeline.storage.parquet import RUN
 from pipeline.storage.tables.history import Progress
 from pipeline.storage.tables.run_ranges import HIGHEST, Window, Windows
 from pipeline.storage.tables.search import Only, Search
-from pipeline.storage.workers import Result
 from schemas.table import IS_PROVISIONAL, Table
 
 SHARE_ROWS = 2_500_000
@@ -129,7 +128,7 @@ class Scan(NamedTuple):
         for share, pieces in zip(shares, matches, strict=True):
             yield from read_sources(share) if pieces is None else pieces
 
-    def aggregate(
+    def aggregate[Result](
         self,
         function: Callable[[Iterator[pa.Table]], Result],
         nights: Collection[str] | None = None,

@@ -15,7 +15,6 @@ from pyspark.sql import functions as F
 
 from pipeline.model.query import format_list
 from pipeline.model.replica_ids import is_further
-from pipeline.spark_compat import create_frame
 from pipeline.storage import parquet, store
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.commits import DataFile
@@ -253,13 +252,13 @@ def _read_files(spark: SparkSession, scan: Scan) -> DataFrame:
     search = scan.search
     files = scan.files
     if not files:
-        return create_frame(spark, search.schema.empty_table(), _format_ddl(search))
+        return spark.createDataFrame(search.schema.empty_table(), _format_ddl(search))
     is_small = (
         sum(file.row_count or _FEW_ROWS for file in files) <= _MAX_SENT_ROWS
         and sum(file.size_bytes for file in files) <= _MAX_SENT_BYTES
     )
     if is_small:
-        return create_frame(spark, scan.read().combine_chunks(), _format_ddl(search)).coalesce(1)
+        return spark.createDataFrame(scan.read().combine_chunks(), _format_ddl(search)).coalesce(1)
     folders = stored.list_folders(search.table, scan.output)
     if search.table.summarises:
         folders += stored.list_folders(search.table.summarises, scan.output)
@@ -319,4 +318,4 @@ def escape_glob(path: str) -> str:
 
 def make_local_frame(spark: SparkSession, rows: Sequence[Sequence[Any]], ddl: str) -> DataFrame:
     """Makes a local relation, on which Spark evaluates simple steps while it plans, without a job."""
-    return create_frame(spark, to_arrow(rows, parse_ddl(ddl)), ddl)
+    return spark.createDataFrame(to_arrow(rows, parse_ddl(ddl)), ddl)

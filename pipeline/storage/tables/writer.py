@@ -15,7 +15,6 @@ import pyarrow as pa
 from pyspark.sql import DataFrame
 
 from pipeline.model.errors import NodeError
-from pipeline.spark_compat import collect_arrow
 from pipeline.storage import commits, nodes, parquet, threads
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.parquet import RUN, File, Function, TableRows
@@ -62,7 +61,7 @@ def replace_all(rows: TaskRows, written: Sequence[Table], output: str, run_id: s
         run_task = partial(_report_node_error, nodes.watch_task(write))
         reports = rows.source.mapInArrow(run_task, parquet.WRITTEN)
         with name_subject(f"writing {', '.join(table.full_name for table in written)}"):
-            files = [File(**row) for row in collect_arrow(reports).to_pylist()]
+            files = [File(**row) for row in reports.toArrow().to_pylist()]
     for file in files:
         if file.kind == _NODE_ERROR:
             raise NodeError(file.path)

@@ -69,7 +69,7 @@ def parse_checked(parse: Callable[[str], Entry], text: str) -> Entry:
         entry = parse(text)
     except WireError:
         raise
-    except (KeyError, TypeError, ValueError, AttributeError, OverflowError, RecursionError):
+    except KeyError, TypeError, ValueError, AttributeError, OverflowError, RecursionError:
         raise WireError("the record is incomplete or of another kind") from None
     for (name, limit), value in zip(_list_limits(entry._fields), entry):
         if type(value) is int:

@@ -75,7 +75,7 @@ def _unquote(line: str) -> str:
         return line
     try:
         logged = str(json.loads(text)["log"])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return line
     # JSON can hold halves of surrogate pairs, which no table takes.
     return logged.removesuffix("\n").encode("utf-8", "replace").decode()

@@ -13,7 +13,7 @@ from __future__ import annotations
 import base64
 import uuid
 from collections.abc import Callable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pipeline.wire.cursor import Cursor
 from pipeline.wire.errors import WireError
@@ -23,7 +23,6 @@ CONSUMER_PROTOCOL_TYPE = "consumer"
 STREAMS_ASSIGNOR = "stream"
 _HIGHEST_STREAMS_SUBSCRIPTION = 11
 _EPOCHS_AND_STATE_BYTES = 9
-_Value = TypeVar("_Value")
 
 
 class Assigned(NamedTuple):
@@ -61,7 +60,7 @@ class Topology(NamedTuple):
     repartition_topics: tuple[str, ...]
 
 
-def try_read(read: Callable[[Cursor], _Value], cursor: Cursor) -> _Value | None:
+def try_read[Value](read: Callable[[Cursor], Value], cursor: Cursor) -> Value | None:
     """Returns what one of this module's readers gives, or None if the bytes do not follow its format."""
     try:
         return read(cursor)
@@ -183,9 +182,9 @@ def _read_partitions(cursor: Cursor) -> tuple[int, ...]:
     return _read_list(cursor, cursor.read_int32)
 
 
-def _read_list(cursor: Cursor, read: Callable[[], _Value]) -> tuple[_Value, ...]:
+def _read_list[Value](cursor: Cursor, read: Callable[[], Value]) -> tuple[Value, ...]:
     return tuple([read() for _ in range(cursor.read_count(1, cursor.remaining))])
 
 
-def _read_structures(cursor: Cursor, read: Callable[[], _Value]) -> tuple[_Value, ...]:
+def _read_structures[Value](cursor: Cursor, read: Callable[[], Value]) -> tuple[Value, ...]:
     return _read_list(cursor, lambda: (read(), cursor.read_tagged_fields())[0])

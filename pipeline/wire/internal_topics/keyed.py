@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -14,12 +13,11 @@ from pipeline.wire.errors import WireError
 from pipeline.wire.header import HEADER
 from pipeline.wire.record import decode_records
 
-Entry = TypeVar("Entry")
-Decoded = list[tuple[int, int, Entry]]
+type Decoded[Entry] = list[tuple[int, int, Entry]]
 """The batch index, the offset and the content of each record, in file order."""
 
 
-def decode_each(
+def decode_each[Entry](
     chunk: Chunk,
     indices: Sequence[int] | Array,
     decode: Callable[[bytes | None, bytes | None], Entry],

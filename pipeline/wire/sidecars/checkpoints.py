@@ -58,7 +58,7 @@ def read_clean_shutdown(data: bytes) -> int | None:
         return None
     try:
         fields = json.loads(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise WireError("the file is not valid JSON") from None
     if not isinstance(fields, dict):
         raise WireError("the file does not contain a JSON object")

@@ -4,6 +4,7 @@ import random
 from collections import defaultdict
 from itertools import product
 from pathlib import Path
+from shutil import unpack_archive
 from string import ascii_lowercase
 from typing import NamedTuple
 
@@ -22,7 +23,6 @@ from tests.applications.delivery.simulated_changes import (
 from tests.applications.delivery.simulated_connectors import OFFSETS
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night
 from tests.applications.simulated import Broker
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 

@@ -3,6 +3,7 @@
 import random
 from collections import defaultdict
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -22,7 +23,6 @@ from tests.applications.delivery.simulated_connectors import (
 )
 from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night
 from tests.applications.simulated import Broker
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 

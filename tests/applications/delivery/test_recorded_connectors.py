@@ -1,6 +1,7 @@
 """The declarations of docs/guides/connect.md on three recorded nights, with views in place of the real tables."""
 
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -8,7 +9,6 @@ import kafka_transaction_audit as kta
 from tests.applications.delivery.connector_checks import ConnectorChecks, Night
 from tests.lab.connectors.guide import PIPELINES, read_declaration
 from tests.lab.lab import AUDIT_SETTINGS
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 

@@ -7,11 +7,11 @@ That batch has new values for 11 keys, and the tombstone of a twelfth key, whose
 import shutil
 from collections import defaultdict
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
 import kafka_transaction_audit as kta
-from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.slow, pytest.mark.full]
 

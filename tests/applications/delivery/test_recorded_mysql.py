@@ -4,6 +4,7 @@ The keys 1 to 20 were inserted in the first binlog file, and 11 to 16 were updat
 """
 
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -12,7 +13,6 @@ from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.delivery import DELIVERY, DELIVERY_RANGE, MissingCause
 from tests.lab.connectors import guide
 from tests.spark.audits import run_audit
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 

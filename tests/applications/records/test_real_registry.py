@@ -2,6 +2,7 @@
 
 from importlib.metadata import version
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 import requests
@@ -16,7 +17,6 @@ from tests.applications.records.test_record_formats import (
 from tests.e2e.processes import QUICK_JVM, run_command, run_server
 from tests.lab import artifacts
 from tests.lab.broker import find_free_port
-from tests.support.archives import unpack_archive
 
 pytestmark = [pytest.mark.full, pytest.mark.slow]
 

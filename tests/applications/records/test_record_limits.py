@@ -2,6 +2,7 @@
 
 import io
 import json
+from functools import reduce
 
 import fastavro
 import pytest
@@ -17,6 +18,7 @@ from pipeline.applications.records.formats import (
 )
 from pipeline.applications.records.proto_files import compile_texts
 from pipeline.applications.records.record_limits import (
+    MAX_AVRO_DEPTH,
     MAX_DEPTH,
     MAX_EMPTY_ITEMS,
     TOO_DEEP,
@@ -53,12 +55,17 @@ def find_refusal(decode, *arguments):
 NODE = record("Node", next=["null", "Node"])
 HUGE = varint(2**40)
 AVRO = {
-    "at the depth": (NODE, b"\2" * (MAX_DEPTH - 1) + b"\0", None),
-    "too deep": (NODE, b"\2" * MAX_DEPTH + b"\0", TOO_DEEP),
+    "at the depth": (NODE, b"\2" * (MAX_AVRO_DEPTH - 1) + b"\0", None),
+    "too deep": (NODE, b"\2" * MAX_AVRO_DEPTH + b"\0", TOO_DEEP),
     "deep in arrays": (record("Tree", of=array("Tree")), b"\2" * 10_000, TOO_DEEP),
     "deep in maps": (
         record("Tree", of={"type": "map", "values": "Tree"}),
         b"\2\0" * 10_000,
+        TOO_DEEP,
+    ),
+    "a deep schema": (
+        reduce(lambda inner, level: record(f"L{level}", next=["null", inner]), range(110), "int"),
+        b"\2" * 111,
         TOO_DEEP,
     ),
     "contains itself": (record("Loop", next="Loop"), b"", TOO_DEEP),
@@ -71,7 +78,6 @@ AVRO = {
         TOO_MANY_EMPTY,
     ),
     "empty records": (record("A", one=record("B"), all=array("B")), HUGE, TOO_MANY_EMPTY),
-    "empty fixed": (array({"type": "fixed", "name": "F", "size": 0}), HUGE, TOO_MANY_EMPTY),
     "missing items": (array({"type": "fixed", "name": "F", "size": 2}), HUGE, NOT_AVRO),
     "missing booleans": (array("boolean"), HUGE, NOT_AVRO),
     "a missing text": ("string", HUGE, NOT_AVRO),
@@ -82,6 +88,11 @@ AVRO = {
 def test_avro(case):
     schema, data, refusal = AVRO[case]
     assert find_refusal(decode_avro, schema, data) == refusal
+
+
+def test_a_fixed_type_without_bytes_is_refused():
+    with pytest.raises(ValueError, match=r"Avro schema.*fixed size"):
+        decode_avro(array({"type": "fixed", "name": "F", "size": 0}), HUGE)
 
 
 def test_the_check_follows_every_avro_type():

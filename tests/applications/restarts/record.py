@@ -63,7 +63,7 @@ class Feeder:
     def has_caught_up(self, group):
         try:
             committed = sum(self._lab.ask.fetch_offsets(group).values())
-        except (CoordinatorLoadInProgressError, CoordinatorNotAvailableError, NotCoordinatorError):
+        except CoordinatorLoadInProgressError, CoordinatorNotAvailableError, NotCoordinatorError:
             return False
         return committed >= self.ends[group] - 2 * group.startswith("minus-one")
 

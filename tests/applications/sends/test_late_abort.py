@@ -1,6 +1,7 @@
 """KAFKA-17754: the logs alone only suggest that a transaction was split. The client's record proves the loss."""
 
 import csv
+from shutil import unpack_archive
 
 import pytest
 
@@ -8,7 +9,6 @@ import kafka_transaction_audit as kta
 from pipeline.model.verdict import Verdict
 from tests.defects.record import RECORDINGS, read_truth, record
 from tests.defects.transfers import CREDITS, DEBITS, OK
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 DEFECT = "kafka-17754"

@@ -1,6 +1,7 @@
 """Java producers and PostgreSQL outboxes, as `tests.lab.producers.life` has recorded them on Kafka 4.3.1."""
 
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -12,7 +13,6 @@ from tests.applications.sends.recorded_producers import (
     read_truth,
 )
 from tests.lab.producers.life import CORRECT, DESIGNS
-from tests.support.archives import unpack_archive
 
 pytestmark = pytest.mark.slow
 

@@ -8,10 +8,9 @@ import hashlib
 import json
 import shutil
 from pathlib import Path
+from shutil import unpack_archive
 
 from rocksdict import Options, Rdict
-
-from tests.support.archives import unpack_archive
 
 _ARCHIVE = Path(__file__).with_name("recordings.tar.xz")
 CORRECT = Path(__file__).with_name("correct_applications.tar.xz")

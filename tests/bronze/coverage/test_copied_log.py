@@ -1,6 +1,7 @@
 """The bounds of a copied log, and the partitions of a topic."""
 
 from pathlib import Path
+from shutil import unpack_archive
 
 import pytest
 
@@ -13,7 +14,6 @@ from pipeline.run.stages.coverage import list_replica_rows, measure_coverage
 from pipeline.settings.config import Config
 from schemas import silver
 from tests.support import builders, harness
-from tests.support.archives import unpack_archive
 from tests.support.log_layout import LogDir, leader_epoch_checkpoint
 from tests.support.texts import find_numbers
 

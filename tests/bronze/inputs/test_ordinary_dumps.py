@@ -154,6 +154,9 @@ def test_a_compressed_archive_is_not_unpacked_again_for_each_text(tmp_path, monk
         + print_segment(0, 2, f"b-{number}")
         for number in reversed(range(8))
     }
+    # Otherwise the whole archive would fit into the buffer of gzip.
+    reader = io.BufferedReader
+    monkeypatch.setattr(io, "BufferedReader", lambda raw, size=8192: reader(raw, size))
     rewinds = []
     rewind = gzip._GzipReader._rewind
     monkeypatch.setattr(gzip._GzipReader, "_rewind", lambda self: rewinds.append(rewind(self)))

@@ -152,6 +152,6 @@ def run_network_life(version: str, folder: Path) -> Iterator[NetworkLife]:
 def _build_shift(folder: Path, shift_s: int) -> str:
     library = folder / "shift.so"
     source = Path(__file__).with_name("shift.c")
-    options = ["-shared", "-fPIC", f"-DSHIFT_SECONDS={shift_s}"]
+    options = ["-std=gnu23", "-shared", "-fPIC", f"-DSHIFT_SECONDS={shift_s}"]
     subprocess.run([find_program("gcc"), *options, "-o", library, source], check=True)
     return str(library)

@@ -5,6 +5,7 @@ import random
 import shutil
 from functools import partial
 from pathlib import Path
+from shutil import unpack_archive
 
 from pipeline.settings import config
 from pipeline.settings.config import Config
@@ -16,7 +17,6 @@ from tests.defects.record import RECORDINGS, read_truth
 from tests.defects.scenario import list_cases
 from tests.property import model_faults, model_output
 from tests.property.model_hardships import hard_life
-from tests.support.archives import unpack_archive
 from tests.support.plant import PLANTS, plant
 from tests.support.recordings import all_recordings, recording
 

@@ -16,7 +16,6 @@ from pipeline.model.query import Span
 from pipeline.run.steps import handover
 from pipeline.run.verdict import rejudge
 from pipeline.settings.config import Config
-from pipeline.spark_compat import collect_arrow
 from pipeline.storage.parquet import with_run
 from pipeline.storage.tables import spark_reader, stored
 from pipeline.storage.tables.history import History, read_progress
@@ -83,7 +82,7 @@ def count_rows(rows):
 
 
 def assert_engines_agree(spark, scan):
-    assert count_rows(collect_arrow(to_frame(spark, scan))) == count_rows(scan.read())
+    assert count_rows(to_frame(spark, scan).toArrow()) == count_rows(scan.read())
 
 
 def ask(output, capsys, *words):
@@ -114,7 +113,7 @@ def test_a_replica_is_read_under_its_earlier_ids(spark, moved, monkeypatch, max_
     scan = RunTables(moved, NEWEST).scan(bronze.BATCH, Span.NIGHTS)
     ids = [scan.read()["replica_id"][0].as_py()]
     expected = scan.replace_conditions({"replica_id": ids}, None).read()
-    assert count_rows(collect_arrow(to_frame(spark, scan, ids))) == count_rows(expected)
+    assert count_rows(to_frame(spark, scan, ids).toArrow()) == count_rows(expected)
 
 
 @pytest.mark.spark

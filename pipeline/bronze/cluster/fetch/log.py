@@ -193,7 +193,7 @@ def read_state(folder: str) -> LogState | None:
     """Returns None if the state is missing or damaged."""
     try:
         return LogState.model_validate_json(store.read_bytes(store.join(folder, LOG_STATE)))
-    except (FileNotFoundError, ValidationError):
+    except FileNotFoundError, ValidationError:
         return None
 
 

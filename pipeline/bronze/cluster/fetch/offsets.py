@@ -83,7 +83,7 @@ def _may_describe_cluster(client: Client) -> bool:
     """With this permission, ListGroups leaves out no group. Only DescribeAcls says if it is missing."""
     try:
         answer = client.list_acl_patterns(Resource.TRANSACTIONAL_ID)
-    except (Unreachable, UnsupportedRequest):
+    except Unreachable, UnsupportedRequest:
         return False
     return not isinstance(answer, Refusal) or answer.name == "SECURITY_DISABLED"
 

@@ -280,7 +280,7 @@ class Planner:
         for broker in {log.task.broker for log in logs}:
             try:
                 answer = self._client.read_log_sizes(broker)
-            except (Unreachable, UnsupportedRequest):
+            except Unreachable, UnsupportedRequest:
                 return None
             if isinstance(answer, Refusal) or not answer:
                 return None

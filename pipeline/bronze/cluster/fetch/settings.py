@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pipeline.bronze.cluster.client import Client
 from pipeline.bronze.cluster.messages import Configs, Refusal, Unreachable, UnsupportedRequest
@@ -13,7 +13,6 @@ from pipeline.model.text import format_count
 from pipeline.wire.internal_topics.metadata_records import HARMLESS_SETTINGS, HARMLESS_VALUE
 
 Settings = dict[str, str]
-_Name = TypeVar("_Name", str, int)
 _TOPICS_PER_REQUEST = 500
 
 
@@ -61,11 +60,11 @@ def read_settings(
     )
 
 
-def _ask(
-    describe: Callable[[], Mapping[_Name, Configs | Refusal]],
-    names: Sequence[_Name],
+def _ask[Name: (str, int)](
+    describe: Callable[[], Mapping[Name, Configs | Refusal]],
+    names: Sequence[Name],
     resource: str,
-) -> dict[_Name, Configs | str]:
+) -> dict[Name, Configs | str]:
     """Returns for each name its settings, or why they are missing."""
     try:
         answers = describe()
@@ -73,7 +72,7 @@ def _ask(
         return dict.fromkeys(names, "a broker did not answer")
     except UnsupportedRequest:
         return dict.fromkeys(names, "the cluster does not offer DescribeConfigs")
-    results: dict[_Name, Configs | str] = {}
+    results: dict[Name, Configs | str] = {}
     for name in names:
         answer = answers.get(name, Refusal("nothing", is_retriable=False))
         if not isinstance(answer, Refusal):
@@ -90,5 +89,5 @@ def _ask(
     return results
 
 
-def _select_read(answers: Mapping[_Name, Configs | str]) -> dict[_Name, Settings]:
+def _select_read[Name: (str, int)](answers: Mapping[Name, Configs | str]) -> dict[Name, Settings]:
     return {name: answer.values for name, answer in answers.items() if not isinstance(answer, str)}

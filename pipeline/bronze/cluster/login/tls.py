@@ -125,7 +125,7 @@ def _read_store(properties: Mapping[str, str], kind: str) -> _Store | None:
         else:
             key, own, others = pkcs12.load_key_and_certificates(data, (password or "").encode())
             store = _Store(key, [own, *others] if own else others)
-    except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion:
         passwords = f"ssl.{kind}.password" + (" or ssl.key.password" if needs_key else "")
         raise ConfigError(
             f"the store in {names[0]} cannot be opened. Either {passwords} is wrong, "

@@ -103,7 +103,7 @@ def _request_token(request: TokenRequest) -> _Token:
     try:
         content = answer.json()
         value = str(content["access_token"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise ConfigError(
             f"{name} returned no token (HTTP {answer.status_code}). Check clientId, clientSecret and scope."
         ) from None

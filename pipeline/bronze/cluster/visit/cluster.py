@@ -21,7 +21,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pipeline.bronze.cluster.client import Answers, Client
 from pipeline.bronze.cluster.messages import (
@@ -64,7 +64,6 @@ from pipeline.wire.sidecars.visit_file import (
 )
 from schemas.codes import INTERNAL_TOPICS, OFFSETS_TOPIC, TXN_TOPIC
 
-_T = TypeVar("_T")
 PAUSES_S = (0.05, 0.25, 0.5, 1, 1.5)
 """The pauses between the rounds. Together they outlast a leader change and the writing of markers."""
 _THREADS = 16
@@ -467,9 +466,11 @@ class _Visitor:
             self.metadata.brokers, lambda broker: self._client.describe_transactions(broker, ids)
         )
 
-    def _ask_leaders(
-        self, keys: Iterable[TopicPartition], ask: Callable[[int, list[PartitionInfo]], Answers[_T]]
-    ) -> dict[TopicPartition, _T]:
+    def _ask_leaders[Answer](
+        self,
+        keys: Iterable[TopicPartition],
+        ask: Callable[[int, list[PartitionInfo]], Answers[Answer]],
+    ) -> dict[TopicPartition, Answer]:
         """Returns the answers without an error, and notes the other partitions as unexamined."""
         leaders = []
         for key in keys:

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pipeline.bronze.cluster.client import Answers
 from pipeline.bronze.cluster.messages import (
@@ -31,7 +31,6 @@ from pipeline.bronze.inputs.fetch_notes import describe_lagging_replicas
 from pipeline.model.attempts import pace_attempts
 from pipeline.wire.sidecars.visit_file import FollowerTransaction
 
-_T = TypeVar("_T")
 _NOT_LEADER = "NOT_LEADER_FOR_PARTITION"
 LAGS = VisitObstacle(
     "it has an open transaction that the leader does not have, but it is "
@@ -192,20 +191,22 @@ class _FollowerRounds:
                 is_deleted=is_deleted,
             )
 
-    def _ask_followers(
+    def _ask_followers[Answer](
         self,
         followers: Iterable[ReplicaKey],
-        ask: Callable[[int, list[PartitionInfo]], Answers[_T]],
-    ) -> dict[ReplicaKey, _T]:
+        ask: Callable[[int, list[PartitionInfo]], Answers[Answer]],
+    ) -> dict[ReplicaKey, Answer]:
         replicas = [(broker, self._metadata.partitions[key]) for broker, key in followers]
         answers, failures = self._requests.ask_replicas(replicas, ask)
         for replica, obstacle in failures.items():
             self._fail(replica, obstacle)
         return answers
 
-    def _ask_leaders(
-        self, suspects: Collection[_Suspect], ask: Callable[[int, list[PartitionInfo]], Answers[_T]]
-    ) -> dict[TopicPartition, _T]:
+    def _ask_leaders[Answer](
+        self,
+        suspects: Collection[_Suspect],
+        ask: Callable[[int, list[PartitionInfo]], Answers[Answer]],
+    ) -> dict[TopicPartition, Answer]:
         partitions = {self._metadata.partitions[suspect.key] for suspect in suspects}
         leaders = [(row.leader, row) for row in partitions if row.leader is not None]
         answers, failures = self._requests.ask_replicas(leaders, ask)

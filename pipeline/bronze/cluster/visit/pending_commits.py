@@ -59,7 +59,7 @@ def _read_commits(client: Client, partition: PartitionInfo, txn: OpenTransaction
                 commits |= decode_commits(batch)
             if has_last_batch or offset >= txn.high_watermark:
                 break
-    except (Unreachable, WireError):
+    except Unreachable, WireError:
         return PendingCommits(commits, is_complete=False)
     return PendingCommits(commits, is_complete=has_last_batch)
 

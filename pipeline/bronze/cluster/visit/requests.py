@@ -6,7 +6,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pipeline.bronze.cluster.client import Answers, Client
 from pipeline.bronze.cluster.messages import (
@@ -20,7 +20,6 @@ from pipeline.bronze.cluster.messages import (
 from pipeline.model.grouping import group_values
 from pipeline.model.manual import cite_page
 
-_T = TypeVar("_T")
 ReplicaKey = tuple[int, TopicPartition]
 """A broker, and a partition that it stores."""
 
@@ -63,12 +62,12 @@ class Requests:
         self.has_reached_any = False
         self._given_up: dict[int, VisitObstacle] = {}
 
-    def ask_brokers(
-        self, brokers: Collection[int], ask: Callable[[int], _T]
-    ) -> dict[int, _T | VisitObstacle]:
+    def ask_brokers[Answer](
+        self, brokers: Collection[int], ask: Callable[[int], Answer]
+    ) -> dict[int, Answer | VisitObstacle]:
         """Asks all at once. A broker that has timed out once is not asked again."""
 
-        def try_broker(broker: int) -> _T | VisitObstacle:
+        def try_broker(broker: int) -> Answer | VisitObstacle:
             if broker in self._given_up:
                 return self._given_up[broker]
             started = time.monotonic()
@@ -90,11 +89,11 @@ class Requests:
 
         return dict(zip(brokers, self._pool.map(try_broker, brokers), strict=True))
 
-    def ask_replicas(
+    def ask_replicas[Answer](
         self,
         replicas: Iterable[tuple[int, PartitionInfo]],
-        ask: Callable[[int, list[PartitionInfo]], Answers[_T]],
-    ) -> tuple[dict[ReplicaKey, _T], dict[ReplicaKey, VisitObstacle]]:
+        ask: Callable[[int, list[PartitionInfo]], Answers[Answer]],
+    ) -> tuple[dict[ReplicaKey, Answer], dict[ReplicaKey, VisitObstacle]]:
         """Sends one request to each broker, and returns the answers and the failures."""
         by_broker = group_values(replicas)
         results = {}

@@ -127,7 +127,7 @@ def read_open_at_stop(plan: Plan, replicas: Iterable[ReplicaFacts]) -> dict[int,
 def _read_first_offsets(snapshot_path: str, end_offset: int) -> frozenset[int] | None:
     try:
         entries = producer_snapshot.read(read_bounded(snapshot_path))
-    except (WireError, OSError):
+    except WireError, OSError:
         return None  # The ingest reports this file. It proves nothing.
     return frozenset(
         entry.current_txn_first_offset
