@@ -98,7 +98,12 @@ def _format_value(column: object, value: object) -> str:
 
 
 def convert_rows(table: pa.Table) -> Rows:
-    return Rows(table.to_pandas(types_mapper=_NULLABLE.get, integer_object_nulls=True))
+    frame = table.to_pandas(types_mapper=_NULLABLE.get, integer_object_nulls=True)
+    for position, column in enumerate(table.columns):
+        if isinstance(frame.dtypes.iloc[position], pd.StringDtype):
+            # pandas 3 would give NaN for a missing text, which is true in a condition.
+            frame.isetitem(position, pd.Series(column.to_numpy(), dtype=object))
+    return Rows(frame)
 
 
 def _list_first_rows(rows: Rows) -> list[list[Any]]:

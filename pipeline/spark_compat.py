@@ -48,7 +48,7 @@ def silence_pandas_warning() -> None:
         "ignore",
         "PySpark does not yet fully support pandas",
         FutureWarning,
-        r"pyspark\.sql\.(pandas\.functions|connect\.utils)",
+        r"pyspark\.(sql\.pandas\.functions|sql\.connect\.utils|testing\.utils)",
     )
 
 

@@ -103,19 +103,18 @@ class _Info(tarfile.TarInfo):
         except tarfile.HeaderError as error:
             raise tarfile.ReadError from error
 
-    @classmethod
-    def frombuf(cls, buf: bytes | bytearray, encoding: str | None, errors: str) -> _Info:
-        info = super().frombuf(buf, encoding or "utf-8", errors)
-        is_extension = info.type in (
+    def _proc_member(self, archive: tarfile.TarFile) -> _Info:
+        """`tarfile` offers this method to subclasses. It gets each header before the data after it is read."""
+        is_extension = self.type in (
             tarfile.XHDTYPE,
             tarfile.XGLTYPE,
             tarfile.SOLARIS_XHDTYPE,
             tarfile.GNUTYPE_LONGNAME,
             tarfile.GNUTYPE_LONGLINK,
         )
-        if is_extension and info.size > _HEADER_BYTES:
+        if is_extension and self.size > _HEADER_BYTES:
             raise WireError("the archive has a header of more than 1 MiB", "too_large")
-        return info
+        return cast(_Info, super()._proc_member(archive))  # type: ignore[misc]  # The stubs lack it.
 
 
 def _list_tar(path: str, is_packed: bool) -> Iterator[Member]:

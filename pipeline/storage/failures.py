@@ -27,9 +27,6 @@ class FailureCause(Enum):
     TIMED_OUT = "the storage did not answer before the timeout. Check the network and the endpoint"
     UNREACHABLE = "the storage cannot be reached. Check the network and the endpoint"
     DAMAGED_LOG = "a file in _delta_log is damaged. Restore it, or use another --output"
-    WRONG_LISTING = (
-        "the storage did not list the commits of a table from the version that was asked for"
-    )
 
     def explain(self, address: str) -> str:
         """Says what to check, with the variables of the address's store."""
@@ -55,9 +52,6 @@ _SETTINGS = {
         Store.AZURE: "AZURE_STORAGE_ACCOUNT_KEY, AZURE_STORAGE_SAS_TOKEN, AZURE_CLIENT_ID",
         Store.HDFS: "HADOOP_USER_NAME, or the Kerberos ticket",
     },
-    FailureCause.WRONG_LISTING: {
-        Store.AZURE: "for Azurite, set AZURE_STORAGE_USE_EMULATOR=true and AZURITE_BLOB_STORAGE_URL"
-    },
     FailureCause.TIMED_OUT: _ENDPOINTS,
     FailureCause.UNREACHABLE: _ENDPOINTS,
 }
@@ -77,7 +71,6 @@ _SIGNS = {
     FailureCause.UNREACHABLE: r"NETWORK_CONNECTION|error sending request|Could(n't| not) (connect|resolve)"
     r"|Connection refused",
     FailureCause.DAMAGED_LOG: r"Kernel error: Json error",
-    FailureCause.WRONG_LISTING: r"Start version \d+ is not available",
 }
 
 

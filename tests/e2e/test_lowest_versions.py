@@ -16,7 +16,7 @@ from tests.lab.lab import Lab
 
 pytestmark = [pytest.mark.full, pytest.mark.slow, pytest.mark.spark, pytest.mark.broker]
 
-LOWEST_PYTEST = "pytest==7.0.0"
+LOWEST_PYTEST = "pytest==7.4.0"
 """The guide for CI promises it. The wheel does not require pytest."""
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from tests.lab import artifacts
 
-BYTEMAN = "4.0.23"
+BYTEMAN = "4.0.27"
 _RULE = """RULE {name}
 CLASS {class_name}
 METHOD {method}

@@ -242,3 +242,8 @@ def test_the_three_lines_of_the_page_and_a_collected_copy(spark, tmp_path):
     collected = kta.audit(copy, spark=spark, settings={"gate.records": rules})
     assert list(collected.findings.finding_id) == list(names["run"].findings.finding_id) != []
     assert re.search(r"refunds\s[^.]*payloads", str(collected))
+
+
+def test_a_missing_text_is_none():
+    table = pa.table([["a", None], ["b", "c"]], names=["text", "text"])
+    assert convert_rows(table).to_numpy().tolist() == [["a", "b"], [None, "c"]]

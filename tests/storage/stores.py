@@ -75,8 +75,6 @@ def start_azure(folder: Path) -> Iterator[RunningStore]:
                 "AZURE_STORAGE_ENDPOINT": endpoint,
                 "AZURE_STORAGE_ACCOUNT_KEY": AZURE_KEY,
                 # Azurite cannot begin a listing at a name, which `deltalake` must be told.
-                "AZURE_STORAGE_USE_EMULATOR": "true",
-                "AZURITE_BLOB_STORAGE_URL": f"http://{HOST}:{port}",
                 # Even a client that a bug has left without the key asks only this server.
                 "AZURE_MSI_ENDPOINT": endpoint,
                 "MSI_ENDPOINT": endpoint,

@@ -6,8 +6,11 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import cache
+from unittest.mock import Mock
 
 import pytest
+from deltalake.exceptions import CommitFailedError
+from deltalake.table import TableAlterer
 
 from jobs import cli, doctor, lock
 from pipeline.bronze.inputs import remote
@@ -304,9 +307,12 @@ def test_hdfs_without_its_settings_is_not_the_local_disk(server, tmp_path):
 @on("azure")
 def test_a_store_that_cannot_renew_a_lock_is_refused(root, monkeypatch, capsys):
     monkeypatch.setattr(doctor, "_check_java", lambda: "Java is not started here")
-    monkeypatch.delenv("AZURE_STORAGE_USE_EMULATOR")
+    assert cli.run(["doctor", "--output", root]) == 0
+    monkeypatch.setattr(
+        TableAlterer, "set_table_description", Mock(side_effect=CommitFailedError("conflict"))
+    )
     assert cli.run(["doctor", "--output", root]) == 2
-    assert "AZURE_STORAGE_USE_EMULATOR" in "".join(capsys.readouterr())
+    assert "a lock could not be taken" in "".join(capsys.readouterr())
     with pytest.raises(StorageError), lock.hold(root):
         pass
     assert not lock.is_held(root)
