@@ -50,7 +50,9 @@ _GROUPS = Query(
         FROM (SELECT *, string(greatest(latency_ms, 1) - 1) AS digits FROM histogram)
     )
     SELECT kind, start_ms, outcome, sum(transactions) AS transactions, min(latency_ms) AS shortest_ms,
-        max(latency_ms) AS longest_ms, percentile(latency_ms, {times.FRACTIONS}, transactions) AS latencies_ms
+        max(latency_ms) AS longest_ms,
+        -- The last bits of a percentile differ between the releases of Spark.
+        transform(percentile(latency_ms, {times.FRACTIONS}, transactions), ms -> round(ms, 6)) AS latencies_ms
     FROM keyed WHERE if(kind = 'bar', start_ms, latency_ms) IS NOT NULL GROUP BY kind, start_ms, outcome, bin
     """,
     needs=("transaction",),

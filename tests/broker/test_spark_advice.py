@@ -1,4 +1,4 @@
-"""Follows the advice for Spark jobs with the Kafka source of the oldest and the newest Spark that the audit supports.
+"""Follows the advice for Spark jobs with the Kafka source of Spark 3.5 and of the newest Spark.
 
 `Job.follow` carries out the steps that the product gives, in their order, and fails at a step that it does not know.
 Where the advice is a text of the catalogue or of a guide, the trial first checks that it names what the trial changes.
@@ -11,6 +11,7 @@ from contextlib import contextmanager
 import pyarrow.parquet as pq
 import pytest
 
+import kafka_transaction_audit as kta
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.errors.client_errors import find_errors
 from pipeline.answers.errors.symptoms import SYMPTOMS
@@ -30,6 +31,7 @@ from tests.lab.clients import start_producer
 from tests.lab.lab import AUDIT_SETTINGS, wait_until
 from tests.lab.pipelines.shells import RELEASES, start_shell
 from tests.report.answered import ask
+from tests.support.shared_spark import get_spark
 
 pytestmark = [
     pytest.mark.broker,
@@ -250,10 +252,8 @@ class Job:
         """Returns the audited cluster, as `show` opens it."""
         output = self.folder / "output"
         settings = AUDIT_SETTINGS | {"applications": [{"checkpoint": str(self.checkpoint)}]}
-        self.execute(
-            f"import kafka_transaction_audit as kta\nkta.audit(bootstrap_servers={self.lab.cluster.bootstrap!r}, "
-            f"output={str(output)!r}, settings={settings}, spark=spark)"
-        )
+        address = self.lab.cluster.bootstrap
+        kta.audit(bootstrap_servers=address, output=output, settings=settings, spark=get_spark())
         (file,) = output.glob("runs/*/summary.json")
         summary = parse_summary(file.read_text())
         return open_copies(RunTables(str(output), summary["run_id"]), summary, ())
@@ -523,7 +523,7 @@ def test_a_job_goes_on_after_the_repairs_of_the_guides(job):
 
     require_names([(ROOT / "docs/guides/repair.md").read_text()], "txnAppId")
     job.execute(
-        f"spark.createDataFrame([({job.topic!r}, 0, 3, 'c')], 'topic string, partition int, offset long, value string')"
+        f"spark.sql(\"VALUES ({job.topic!r}, 0, 3L, 'c')\").toDF('topic', 'partition', 'offset', 'value')"
         f".write.save({table!r}, format='delta', mode='append')"
     )
     guide = (ROOT / "docs/guides/lake-tables.md").read_text()

@@ -41,8 +41,8 @@ def start_shell(release: str, folder: Path) -> subprocess.Popen[str]:
         variables = java.build_environment()
     else:
         # It needs the distutils of setuptools.
-        packages = (f"pyspark=={OLD_RELEASE}", "setuptools")
-        name = f"pyspark-{OLD_RELEASE}-{sys.implementation.cache_tag}"
+        packages = (f"pyspark=={OLD_RELEASE}", "setuptools", "confluent-kafka")
+        name = f"job-pyspark-{OLD_RELEASE}-{sys.implementation.cache_tag}"
         python = install_packages(name, *packages) / "python"
         jars = _fetch_old_jars(release)
         variables = {"JAVA_HOME": str(install_java(17))}
