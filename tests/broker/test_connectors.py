@@ -35,7 +35,9 @@ def nights(tmp_path_factory):
             record_night(scenario, recording)
             for title, exit_code in (("2. Run the audit", 1), ("3. Read the result", 0)):
                 command = (python, "-m", "jobs", *guide.read_arguments(title, scenario.bootstrap))
-                done = run_command(*command, cwd=folder, PYTHONPATH=str(ROOT))
+                done = run_command(
+                    *command, cwd=folder, PYTHONPATH=str(ROOT), **oldest_spark.trust_this_machine()
+                )
                 assert done.returncode == exit_code, done.stdout + done.stderr
             nights.append(Night(kta.open_run(folder / "audits/prod"), recording))
     return nights

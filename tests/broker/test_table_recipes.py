@@ -73,12 +73,12 @@ class Recipe:
         return yaml.safe_load(text)["applications"]
 
     @contextmanager
-    def start_spark(self, *options):
+    def start_spark(self, *options, **variables):
         command = [self.python, "-m", "tests.lab.pipelines.spark_shell", self.folder / "job.log"]
         with subprocess.Popen(
             [*command, *self.options, *options],
             cwd=ROOT,
-            env=build_environment(),
+            env=build_environment(**variables),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -161,7 +161,9 @@ def test_iceberg(lab, tmp_path):
     recipe = Recipe(lab, tmp_path, "Iceberg", python=oldest_spark.make_python(tmp_path / "venv"))
     runtime = re.search(r"spark\.jars\.packages (.*)", recipe.properties)[1]
     source = f"org.apache.spark:spark-sql-kafka-0-10_2.13:{oldest_spark.VERSION}"
-    with recipe.start_spark("--packages", f"{runtime},{source}"):
+    with recipe.start_spark(
+        "--packages", f"{runtime},{source}", **oldest_spark.trust_this_machine()
+    ):
         recipe.repeat_ten_records()
         assert recipe.audit() == (1, [[15, 0, 10]])
         recipe.execute(recipe.quote("Duplicates in Iceberg", "python"))

@@ -1,4 +1,4 @@
-"""A Structured Streaming job that reads Kafka until it has caught up. It runs in `spark_shell`."""
+"""A Structured Streaming job that reads Kafka until it has caught up. It runs in `job_shell`."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Starts `spark_shell` with the Kafka source of a release of Spark."""
+"""Starts `job_shell` with the Kafka source of a release of Spark."""
 
 import os
 import shlex
@@ -50,7 +50,7 @@ def start_shell(release: str, folder: Path) -> subprocess.Popen[str]:
     options += ["--driver-java-options", "-XX:TieredStopAtLevel=1", "pyspark-shell"]
     with (folder / "spark.log").open("a") as log:
         return subprocess.Popen(
-            [python, "-m", "tests.lab.pipelines.spark_shell"],
+            [python, "-m", "tests.lab.pipelines.job_shell"],
             cwd=folder,
             env=build_environment(
                 PYTHONPATH=str(ROOT),

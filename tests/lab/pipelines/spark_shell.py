@@ -1,24 +1,24 @@
 """Runs pieces of code in one Spark session. Each line of the input is one as JSON, and gets one line as its answer.
 
-It stands for a user's job, so it imports nothing of the audit.
+Arguments: a file for Spark's log, and options of spark-submit.
 """
 
 import json
 import sys
+from pathlib import Path
 
-from pyspark.sql import SparkSession
 
-SETTINGS = {
-    "spark.master": "local[2]",
-    "spark.ui.enabled": "false",
-    "spark.sql.shuffle.partitions": "2",
-    "spark.databricks.delta.snapshotPartitions": "2",
-    "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
-    "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
-}
+def serve(spark):
+    for line in sys.stdin:
+        exec(json.loads(line), {"spark": spark})
+        print("done", flush=True)
+
 
 if __name__ == "__main__":
-    with SparkSession.builder.config(map=SETTINGS).getOrCreate() as spark:
-        for line in sys.stdin:
-            exec(json.loads(line), {"spark": spark})
-            print("done", flush=True)
+    from pipeline.spark import session
+
+    spark = session.build(log=Path(sys.argv[1]), options=sys.argv[2:], input_bytes=0)
+    try:
+        serve(spark)
+    finally:
+        session.end(spark)
