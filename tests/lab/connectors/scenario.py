@@ -32,7 +32,7 @@ from tests.lab.connectors.worker import Worker
 from tests.lab.lab import SETTLED_S, Lab
 from tests.lab.postgres import PASSWORD, USER, Postgres, run_postgres
 
-DEBEZIUM, ICEBERG, HADOOP = "3.3.2.Final", "1.12.0", "3.4.1"
+DEBEZIUM, ICEBERG, HADOOP = "3.3.2.Final", "1.12.0", "3.5.0"
 SOURCE = "shop"
 """The name of Debezium's connector, and of the database that it reads."""
 DEAD_LETTERS = guide.read_sink_settings()["errors.deadletterqueue.topic.name"]
@@ -68,7 +68,7 @@ def _install_plugins(folder: Path) -> Path:
         f"debezium-{DEBEZIUM}", f"io.debezium:debezium-connector-postgres:{DEBEZIUM}"
     )
     sink = artifacts.fetch_plugin(
-        f"iceberg-sink-{ICEBERG}",
+        f"iceberg-sink-{ICEBERG}-hadoop-{HADOOP}",
         f"org.apache.iceberg:iceberg-kafka-connect:{ICEBERG}",
         f"org.apache.iceberg:iceberg-parquet:{ICEBERG}",
         f"org.apache.iceberg:iceberg-orc:{ICEBERG}",
