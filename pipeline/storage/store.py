@@ -206,9 +206,11 @@ def _list_entries(folder: str) -> list[fs.FileInfo]:
     from pyarrow import fs
 
     # For Google, Arrow leaves out the folders that it has not made itself. For HDFS, it hides the cause of a failure.
-    if parse_address(folder).store in (Store.GOOGLE, Store.HDFS):
+    kind = parse_address(folder).store
+    if kind in (Store.GOOGLE, Store.HDFS):
         with _reach_with_delta(folder) as (client, path):
-            entries = client.get_file_info_selector(path, allow_not_found=True)
+            # Google has no folders, so there "not found" means that the bucket is missing.
+            entries = client.get_file_info_selector(path, allow_not_found=kind is Store.HDFS)
         return [entry for entry in entries if entry.path != path]
     with reach(folder) as (system, path):
         try:
