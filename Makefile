@@ -48,7 +48,7 @@ test-full: setup
 	done; printf "$$summary"; [[ -n $$summary && $$summary != *FAILED* ]]
 
 fuzz: setup
-	$(PYTHON) -m pip install --quiet atheris==3.0.0
+	$(PYTHON) -m pip install --quiet atheris==3.1.0
 	$(PYTHON) -m tests.fuzz.guided $(RUNS)
 
 reliability: setup

@@ -21,9 +21,9 @@ PATH = os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH"))))
 LIMITS = ("-timeout=20", "-rss_limit_mb=1024", "-max_len=4096", "-print_final_stats=1")
 """The time limit applies to one input. The memory limit applies to the process, so it detects leaks."""
 LEAKING_UNDER_ATHERIS = ("segment", "batch in a segment")
-RUNS_PER_PROCESS = 30_000
-"""atheris 3.0.0 never frees the result of an instrumented comparison. In the two decoders that compare NumPy arrays,
-that costs 16 to 22 KiB for each run. So a new process takes over after this many runs, with the same corpus."""
+RUNS_PER_PROCESS = 10_000
+"""atheris 3.1.0 never frees the result of an instrumented comparison. In the two decoders that compare NumPy arrays,
+that costs up to 40 KiB for each run. So a new process takes over after this many runs, with the same corpus."""
 
 
 def fuzz(name: str, runs: int, limit_s: int, corpus: Path) -> None:
