@@ -123,3 +123,8 @@ def test_no_report_names_a_release_without_the_defects_that_it_adds(tmp_path):
 def test_explain_names_the_defect_that_a_fix_brings(capsys, text):
     assert explain.run(text) == 0
     assert "KAFKA-20734" in capsys.readouterr().out
+
+
+def test_a_record_that_is_too_large_may_be_missing_from_a_committed_transaction(capsys):
+    assert explain.run("RecordTooLargeException") == 0
+    assert "KAFKA-9279, fixed in 3.2.0" in " ".join(capsys.readouterr().out.split())
