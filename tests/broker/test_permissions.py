@@ -18,6 +18,7 @@ from tests.lab.lab import wait_until
 from tests.lab.program import run_tool
 from tests.lab.raw import RawProducer, check, retry
 from tests.lab.secured import run_secured
+from tests.storage.programs import install_java
 from tests.support.texts import has_parts
 
 pytestmark = [pytest.mark.broker, pytest.mark.slow]
@@ -52,9 +53,15 @@ def _connect(options):
     return Client(load_connection(*options[1::2]))
 
 
+def _run_tool(lab, main, arguments):
+    """The tools of 3.7 cannot log in with SASL on Java 25."""
+    java = str(install_java(17) / "bin/java") if lab.cluster.version.startswith("3.7.") else None
+    return run_tool(lab.cluster.jars, main, arguments, java)
+
+
 def _run_transactions_tool(lab, options, command):
     arguments = [*options, *command.split()]
-    return run_tool(lab.cluster.jars, "org.apache.kafka.tools.TransactionsCommand", arguments)
+    return _run_tool(lab, "org.apache.kafka.tools.TransactionsCommand", arguments)
 
 
 @pytest.mark.full
@@ -146,7 +153,7 @@ def test_saving_records_needs_only_read_on_the_topic(lab):
     arguments = f"--bootstrap-server {address} --consumer.config {config} --topic payments"
     arguments += " --partition 0 --offset 4 --max-messages 3 --timeout-ms 10000"
     package = "kafka.tools" if lab.cluster.version.startswith("3.7.") else CONSUMER_TOOLS
-    output = run_tool(lab.cluster.jars, f"{package}.ConsoleConsumer", arguments.split())
+    output = _run_tool(lab, f"{package}.ConsoleConsumer", arguments.split())
     assert output.splitlines().count("value") == 3
 
 

@@ -24,13 +24,14 @@ _JVM = (
 )  # fmt: skip
 
 
-def _build_command(jars: Path, heap_mb: int, *arguments: str) -> list[str]:
-    return [artifacts.find_java(), f"-Xmx{heap_mb}m", *_JVM, "-cp", str(jars / "*"), *arguments]
+def _build_command(jars: Path, heap_mb: int, *arguments: str, java: str | None = None) -> list[str]:
+    java = java or artifacts.find_java()
+    return [java, f"-Xmx{heap_mb}m", *_JVM, "-cp", str(jars / "*"), *arguments]
 
 
-def run_tool(jars: Path, main: str, arguments: list[str]) -> str:
+def run_tool(jars: Path, main: str, arguments: list[str], java: str | None = None) -> str:
     """Runs one of Kafka's command line tools, checks that it succeeds, and returns its output."""
-    command = _build_command(jars, 128, main, *arguments)
+    command = _build_command(jars, 128, main, *arguments, java=java)
     process = subprocess.run(command, capture_output=True, text=True, timeout=120)
     assert process.returncode == 0, process.stdout + process.stderr
     return process.stdout
