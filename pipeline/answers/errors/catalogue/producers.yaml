@@ -396,8 +396,8 @@ errors:
       - Make the record smaller, or raise the limit that refused it. The Java producer has max.request.size and
         buffer.memory, and librdkafka has message.max.bytes. The topic has max.message.bytes and segment.bytes.
       - Check that the application reads the result of every send.
-      - If an old Java producer sent the record in a transaction, check whether the commit succeeded without it.
-        That is KAFKA-9279, $fix_9279.
+      - If a Java producer before 3.2.0 refused the record itself, check whether it committed a transaction without
+        that record. That is KAFKA-9279, $fix_9279.
 
   - names: [TransactionalIdAuthorizationException, TRANSACTIONAL_ID_AUTHORIZATION_FAILED]
     codes: [53]
