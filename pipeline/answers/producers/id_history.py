@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 from pipeline.answers.answer import Cause, Explanation, Fact, Part, decide, weigh
@@ -13,7 +16,10 @@ from pipeline.model.text import format_count
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH
 from pipeline.report.words import MAX_NAMED, Row, join_some
 from schemas import silver
-from schemas.codes import TXN_TOPIC, ControlType
+from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC, ControlType
+
+_COMPARED_RESTARTS = 3
+"""The topics of a transactional id are compared at this many of its most recent restarts."""
 
 
 class _Change(NamedTuple):
@@ -85,8 +91,31 @@ def _list_changes(copy: CopyTables, owners: list[Row]) -> list[tuple[Fact, Expla
     return [_explain_change(copy, row) for row in former[:MAX_NAMED]]
 
 
+def _describe_topic_changes(copy: CopyTables, restarts: Sequence[Row]) -> Iterator[Fact]:
+    """Says so if an id went on in other topics after each of several restarts, which are given newest first.
+
+    Two applications that share an id leave this trace, even if no fence has aborted a transaction.
+    """
+    producer_id = restarts[0]["producer_id"]
+    epochs = sorted(row["producer_epoch"] for row in restarts if row["producer_id"] == producer_id)
+    topics_by_restart = defaultdict[int, set[str]](set)
+    for epoch, topic in copy.count_values(
+        silver.PARTITION_TXN, "min_epoch", "topic", producer_id=[producer_id]
+    ):
+        if epoch is not None and topic != OFFSETS_TOPIC:
+            topics_by_restart[bisect_right(epochs, epoch)].add(topic)
+    turns = [topics for _, topics in sorted(topics_by_restart.items())][-_COMPARED_RESTARTS:]
+    if len(turns) == _COMPARED_RESTARTS and all(a.isdisjoint(b) for a, b in pairwise(turns)):
+        order = "; then ".join(join_some(sorted(topics)) for topics in turns)
+        yield Fact(
+            "Topics",
+            f"From one restart to the next, this id wrote to other topics: {order}. If these belong to "
+            "different applications or environments, give each its own transactional.id.",
+        )
+
+
 def describe_id_history(copy: CopyTables, writer: Writer) -> Iterator[Part]:
-    """Names the former producer ids of a writer. For a whole id it adds the restarts, and the groups it commits for."""
+    """Names the former producer ids of a writer. For a whole id it adds its restarts, topics and groups."""
     owners = _list_owners(copy, writer)
     for change in _list_changes(copy, owners):
         yield from change
@@ -94,13 +123,15 @@ def describe_id_history(copy: CopyTables, writer: Writer) -> Iterator[Part]:
         return
     only = {"transactional_id": [writer.transactional_id], "cause": ["init_again"]}
     if count := copy.count_values(silver.COORDINATOR_STEP, "cause", **only).total():
-        (last,) = copy.read_last(silver.COORDINATOR_STEP, ["offset"], 1, **only)
+        restarts = copy.read_last(silver.COORDINATOR_STEP, ["offset"], _COMPARED_RESTARTS, **only)
+        last = restarts[0]
         text = (
             f"A producer initialised this id again {format_count(count, 'time')}, most "
             f"recently{format_at(last['append_ms']) or ' at an unknown time'}. Each time, any older producer with "
             "this id was fenced."
         )
         yield Fact("Restarts", text)
+        yield from _describe_topic_changes(copy, restarts)
     producer_ids = {row["producer_id"] for row in owners}
     if groups := copy.count_values(silver.COMMITTED_OFFSET, "group_id", producer_id=producer_ids):
         yield Fact(
