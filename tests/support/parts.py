@@ -73,6 +73,7 @@ PARTS = {
         "replicas/",
         "run/stages/",
     ),
+    "laws": ("property/laws/test_laws_of_evidence.py",),
     "transforms": ("transforms/", "e2e/test_transforms.py"),
     "stores": ("bronze/inputs/", "publishing/", "storage/", "storage/tables/"),
     "store-nights": ("storage/test_two_nights.py",),

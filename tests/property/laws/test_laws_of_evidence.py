@@ -12,7 +12,8 @@ only `IN_CI`, so run the new subject yourself, with `-k NAME`. If it breaks the 
 a premise, or its detector an assumption. If it breaks the fourth, see `pipeline/gold/proofs/cut_copies.py`.
 """
 
-from functools import partial
+from functools import cache, partial
+from itertools import batched
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -34,18 +35,23 @@ AT_ONCE = 50
 """So many subjects share their queries. All of their tables are in memory together."""
 
 
-@pytest.fixture(scope="module")
-def outcomes(request):
-    """The broken laws of each selected subject. It is no shared fixture, because its audits take several turns."""
+@cache
+def _try_together(subjects):
+    with TemporaryDirectory() as root:
+        trials = [partial(try_laws, name, Path(root, name), SEEDS) for name in subjects]
+        return dict(zip(subjects, collect_outcomes(trials), strict=True))
+
+
+@pytest.fixture
+def outcome(request, subject):
+    """The broken laws of a subject. It is no shared fixture, because its audits take several turns.
+
+    The first test of each batch audits that batch. All subjects together would come close to the timeout of a test.
+    """
     tests = [test for test in request.session.items if test.module is request.module]
     subjects = [test.callspec.params["subject"] for test in tests]
-    results = {}
-    for first in range(0, len(subjects), AT_ONCE):
-        together = subjects[first : first + AT_ONCE]
-        with TemporaryDirectory() as root:
-            trials = [partial(try_laws, name, Path(root, name), SEEDS) for name in together]
-            results.update(zip(together, collect_outcomes(trials), strict=True))
-    return results
+    together = next(batch for batch in batched(subjects, AT_ONCE, strict=False) if subject in batch)
+    return _try_together(together)[subject]
 
 
 def mark_subject(name):
@@ -53,6 +59,6 @@ def mark_subject(name):
 
 
 @pytest.mark.parametrize("subject", [*map(mark_subject, SUBJECTS)])
-def test_the_laws_hold(outcomes, subject):
-    broken = outcomes[subject].result()
+def test_the_laws_hold(outcome):
+    broken = outcome.result()
     assert not broken, "\n".join(broken)
