@@ -219,14 +219,10 @@ def _list_entries(folder: str) -> list[fs.FileInfo]:
             return []
 
 
-def _is_missing_in_hdfs(address: str) -> bool:
-    """For a missing file, libhdfs prints a Java trace if it is opened, and reports an I/O error if it is removed."""
-    return parse_address(address).store is Store.HDFS and not exists(address)
-
-
 def read_bytes(address: str) -> bytes:
     """Reads a whole file; raises `FileNotFoundError` if there is none."""
-    if _is_missing_in_hdfs(address):
+    # libhdfs prints a Java trace if it opens a missing file.
+    if parse_address(address).store is Store.HDFS and not exists(address):
         raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), address)
     with reach(address) as (system, path), system.open_input_file(path) as file:
         return bytes(file.read())
@@ -326,7 +322,9 @@ def copy_file(address: str, target: str) -> None:
 def remove(address: str) -> None:
     """Removes a file if it exists."""
     check_guards()
-    if _is_missing_in_hdfs(address):
+    # For a missing file, libhdfs reports an I/O error. Arrow asks Azure for a lease on it, and its client
+    # loses the refusal if that arrives together with "100 Continue".
+    if parse_address(address).store in (Store.HDFS, Store.AZURE) and not exists(address):
         return
     with reach(address) as (system, path), suppress(FileNotFoundError):
         system.delete_file(path)

@@ -83,6 +83,19 @@ def test_what_is_missing(root):
         list(store.read_lines(f"{root}/file"))
 
 
+@on("azure")
+def test_azure_is_not_asked_to_delete_a_missing_file(root, monkeypatch):
+    """Arrow's client sometimes loses the answer to that request, and then fails after long waits."""
+    system, path = store.locate(f"{root}/file")
+    watched = Mock(wraps=system)
+    monkeypatch.setattr(store, "locate", lambda address: (watched, path))
+    store.remove(f"{root}/file")
+    watched.delete_file.assert_not_called()
+    store.write_bytes(f"{root}/file", b"1")
+    store.remove(f"{root}/file")
+    assert not store.exists(f"{root}/file")
+
+
 @on_all
 def test_a_file_is_replaced_and_may_be_empty(root):
     file = f"{root}/a/run_id=1/file.gz"
