@@ -3,12 +3,18 @@
 The set-up imports this module before anything is installed, so PySpark is imported only inside the functions.
 """
 
+import inspect
 import re
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from pipeline.model.errors import UnsupportedEnvironment
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+    from pyspark.sql.types import StructType
 
 type Release = tuple[int, ...]
 """The major and the minor version."""
@@ -77,3 +83,12 @@ def silence_query_log() -> Iterator[None]:
     finally:
         for logger in enabled:
             logger.disabled = False
+
+
+def convert_schema(schema: StructType) -> pa.Schema:
+    """Returns the Arrow schema of some columns, with timestamps in UTC. Spark 4.1 takes no zone, and assumes UTC."""
+    from pyspark.sql.pandas.types import to_arrow_schema
+
+    if "timezone" in inspect.signature(to_arrow_schema).parameters:
+        return to_arrow_schema(schema, timezone="UTC")
+    return to_arrow_schema(schema)

@@ -9,13 +9,13 @@ import pyarrow as pa
 from pyspark.errors import PySparkTypeError
 from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F
-from pyspark.sql.pandas.types import to_arrow_schema
 from pyspark.sql.types import DayTimeIntervalType, IntegralType, StructType
 
 from pipeline.model.errors import UsageError
 from pipeline.settings.values import quote_name
 from pipeline.silver.array_rows import build_batches
 from pipeline.silver.stateful import LogReplay, replay_steps, split_groups
+from pipeline.spark_compat import convert_schema
 from pipeline.storage.arrow import parse_ddl, to_arrow
 from pipeline.storage.parquet import TableRows
 from pipeline.transforms.layout import check_frame, find_name
@@ -91,7 +91,7 @@ def _replay_in_place(
 ) -> DataFrame:
     """Takes rows whose groups are each in one task, and returns what their replays yield."""
     try:
-        result = to_arrow_schema(rows.mapInArrow(_pass_on, schema).schema, timezone="UTC")
+        result = convert_schema(rows.mapInArrow(_pass_on, schema).schema)
     except (NotImplementedError, PySparkTypeError) as error:
         raise UsageError(f"schema has a type that a replay cannot return: {error}") from None
 

@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 
 from pipeline.model.installation import ROOT
+from pipeline.spark_compat import get_java_version, parse_release
 from tests.e2e import oldest_spark
 from tests.e2e.processes import QUICK_JVM, run_command, run_connect_server
+from tests.storage.programs import install_java
 
 pytestmark = [pytest.mark.full, pytest.mark.spark, pytest.mark.slow]
 
@@ -42,7 +44,9 @@ def test_a_session_with_default_settings_finds_the_faults_of_the_sample(expected
 
 
 def test_the_oldest_spark_gives_the_same_rows(expected, tmp_path):
-    result = call_functions(oldest_spark.make_python(tmp_path / "python"), tmp_path)
+    python = oldest_spark.make_python(tmp_path / "python")
+    java = install_java(get_java_version(parse_release(oldest_spark.VERSION)))
+    result = call_functions(python, tmp_path, JAVA_HOME=str(java))
     assert result == {"spark": oldest_spark.VERSION, "rows": expected}
 
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pyarrow as pa
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
-from pyspark.sql.pandas.types import from_arrow_schema, to_arrow_schema
+from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.applications.delivery.lake import tables
 from pipeline.applications.delivery.obstacles import NotComparable
@@ -25,6 +25,7 @@ from pipeline.model.text import sanitise
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.settings.sends import SendSource
 from pipeline.spark.unions import unite
+from pipeline.spark_compat import convert_schema
 from pipeline.storage.tables.kept_rows import keep_rows
 from schemas.delivery import DeliveryObstacle
 
@@ -115,7 +116,7 @@ def _open_file(spark: SparkSession, source: SendSource, id_columns: Sequence[str
         "line": LINE,
     }
     table = pa.table({column: content.rows[name] for column, name in names.items()})
-    table = table.cast(to_arrow_schema(from_arrow_schema(table.schema), timezone="UTC"))
+    table = table.cast(convert_schema(from_arrow_schema(table.schema)))
     is_large = len(table) > _ROWS_AT_ONCE
     parcels = _send_in_pieces(spark, table) if is_large else _send_parcels(spark, table)
     columns = {name: column for column, name in names.items()}
