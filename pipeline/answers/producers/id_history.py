@@ -109,8 +109,8 @@ def _describe_topic_changes(copy: CopyTables, restarts: Sequence[Row]) -> Iterat
         order = "; then ".join(join_some(sorted(topics)) for topics in turns)
         yield Fact(
             "Topics",
-            f"From one restart to the next, this id wrote to other topics: {order}. If these belong to "
-            "different applications or environments, give each its own transactional.id.",
+            f"In the records that were read, restarts of this id changed its topics: {order}. If these "
+            "belong to different applications or environments, give each its own transactional.id.",
         )
 
 
