@@ -58,3 +58,12 @@ def test_the_sample_holds_the_faults_that_its_readme_names() -> None:
     # A user's setting `kafka_version` can hide the window, so the self-check itself only allows it.
     expected["must"] += expected.pop("may")
     assert find_mismatches(harness.find(SAMPLES["shop"]), expected) == []
+
+
+@pytest.mark.slow
+@pytest.mark.spark
+def test_the_advised_abort_of_the_sample_is_recognised() -> None:
+    findings = harness.find(SAMPLES["shop-after-abort"])
+    classes = {row["class"] for row in findings if row["topic"] == "payments"}
+    assert {"manual_abort", "after_completion"} <= classes
+    assert "other_clock" not in classes

@@ -100,6 +100,24 @@ def test_a_surplus_commit_may_push_the_last_marker_beyond_the_coordinators_log(s
     assert (columns["outside"][3] is None) == (reason is not None)
 
 
+@pytest.mark.parametrize("judge_copy", [judge_stopped, judge_running])
+@pytest.mark.parametrize(
+    ("story", "place", "alignment"),
+    [
+        pytest.param("a", 0, "manual_abort", id="the only transaction"),
+        pytest.param("CCaCC", 2, "manual_abort", id="among commits"),
+        pytest.param("ACACC", 2, "manual_abort", id="the first ABORT ends records"),
+        pytest.param("ACaCC", 2, "other_clock", id="the first ABORT may be a repeat"),
+    ],
+)
+def test_an_operator_aborts_a_write_that_came_after_its_abort(story, place, alignment, judge_copy):
+    txns, expected = tell(story)
+    add_marker(txns, place, place, first_offset=0)
+    for row in expected[place + 1 :]:
+        row["added_ms"] = row["prepare_ms"] - 10
+    assert list_alignments(judge_copy(txns, expected))[place + 1] == alignment
+
+
 @pytest.mark.parametrize("step_ms", [-5_000, 5_000])
 def test_order_overrules_a_step_of_whole_periods(step_ms):
     txns, expected = write("CCCCACCCCCCCACCC", lambda: 5_000)

@@ -39,7 +39,7 @@ _OBSTACLES: dict[str, _Obstacle] = {
         "the brokers' clocks seem to differ",
         "Their times, and the times of the markers next to them, fit no transaction. The clocks of this "
         "partition's leader and of the transaction coordinator may differ by more than clock_skew_ms, or one of "
-        "the clocks may have jumped",
+        "the clocks may have jumped. An operator's abort can look the same",
         Advice(f"{_MEASURE}."),
         "measurements which show that the brokers' clocks agreed within clock_skew_ms and did not jump",
     ),

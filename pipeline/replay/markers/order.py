@@ -205,9 +205,13 @@ def _find_odd_markers(partition: PartitionHistory) -> Mask:
 
 
 def _describe_markers(partition: PartitionHistory, is_odd: Mask) -> _Side:
-    """A marker that ends no records needs no decision if it may be a repeat, or an operator's."""
+    """A marker that ends no records needs no decision if it may be a repeat, or an operator's.
+
+    An ABORT at the time of its decision is not an operator's. It ends no records if their write came late.
+    """
     markers, alignment = partition.markers, partition.alignment
-    is_needy = ~partition.ends_nothing | ((alignment.originals < 0) & (markers.type != ABORT))
+    may_be_by_hand = (markers.type == ABORT) & ~alignment.is_first
+    is_needy = ~partition.ends_nothing | ((alignment.originals < 0) & ~may_be_by_hand)
     return _Side(
         is_matched=alignment.is_first,
         is_faulty=is_odd & (is_needy | alignment.is_first),
