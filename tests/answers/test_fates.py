@@ -33,6 +33,8 @@ from tests.support.stored_output import RUN_ID, Row, summary
 from tests.support.texts import NamesNumbers, has_facts, has_parts
 
 OPEN = {"is_open": True, "marker_offset": None, "marker_type": None, "judgement": "open"}
+IN_FLIGHT = OPEN | {"judgement": "in_flight"}
+HANG = OPEN | {"judgement": "not_in_transaction"}
 ONGOING = {"is_ended": False, "outcome": None}
 
 
@@ -82,6 +84,10 @@ def _write(root: Path, changes: dict[str, Row], *other_ids: str) -> str:
             "ABORTED", "may_be_lost",
         ),
         ("", {"partition_txn": OPEN | {"judgement": "unaccounted"}}, "BLOCKED", "open:hanging"),
+        ("", {"partition_txn": IN_FLIGHT}, "BLOCKED", "open:running"),
+        ("", {"partition_txn": IN_FLIGHT, "replica": {"high_watermark": 3}}, "UNKNOWN", "open:marker_unreadable"),
+        ("", {"partition_txn": IN_FLIGHT, "replica": {"is_damaged": True}}, "UNKNOWN", "open:marker_unreadable"),
+        ("", {"partition_txn": HANG, "replica": {"is_damaged": True}}, "BLOCKED", "open_transaction"),
         ("@0", {"batch": {"records_count": 0}}, "REMOVED", "compacted"),
         ("@0", {"batch": {"last_offset": 1}}, "COMMITTED", "readable_if_kept"),
         ("@0", {"partition_txn": {"marker_type": None}}, "UNKNOWN", "exact"),

@@ -51,6 +51,10 @@ def _ask(root, rows, question, findings=(), doubts=()):
         ({"replica": {"is_current": False}}, "UNKNOWN", "partly_read", {}),
         ({"partition_history": OPEN}, "WAITING", "open_transaction", {"WAITING": [0]}),
         ({"partition_history": OPEN | {"judgement": "unaccounted"}}, "BLOCKED", "open_transaction", {}),
+        (
+            {"partition_history": OPEN | {"judgement": "unaccounted"}, "replica": {"high_watermark": 3}},
+            "UNKNOWN", "open:marker_unreadable", {},
+        ),
         ({"segment": {"base_offset": 1}, "partition_history": OPEN}, "REMOVED", "open_transaction", {"WAITING": [1]}),
         ({"segment": {"base_offset": 1}}, "REMOVED", "open:retention", {}),
         ({"segment": {"base_offset": 1}, "replica": {"deleted_below_offset": 0}}, "UNKNOWN", "before_copy", {}),

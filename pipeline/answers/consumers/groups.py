@@ -57,7 +57,11 @@ from pipeline.answers.logs.partitions import (
 )
 from pipeline.answers.logs.records import describe_next_data
 from pipeline.answers.overview import select_unusual
-from pipeline.answers.producers.transactions import advise_on_open, describe_open
+from pipeline.answers.producers.transactions import (
+    advise_on_open,
+    describe_blocked_reader,
+    may_have_unread_marker,
+)
 from pipeline.answers.record_checks import describe_clear_group
 from pipeline.applications.classes import FORMER_INPUT
 from pipeline.applications.consumers.classes import NO_COMMIT, POSSIBLE_SKIP, SKIPPED, WAIT_CLASSES
@@ -499,21 +503,20 @@ def _describe_blocks(copy: CopyTables, group: str, commits: dict[Key, Row]) -> I
     # A hanging transaction can lie behind an ordinary one.
     open_rows = [row for row in copy.open_transactions if row["topic"] in topics]
     unusual = {(row["topic"], row["partition"]) for row in select_unusual(copy, open_rows)}
-    blocked.sort(key=lambda key: (key not in unusual, key not in commits, key))
+    uncertain = {key for key in blocked if may_have_unread_marker(copy, copy.blockers[key])}
+    blocked.sort(key=lambda key: (key in uncertain, key not in unusual, key not in commits, key))
     if blocked:
         key = blocked[0]
         is_unread = key not in commits
         blocker = copy.blockers[key]
-        text = (
-            f"With read_committed, group {group} cannot pass offset {blocker['last_stable_offset']} of "
-            f"{name_partition(blocker)} because of {describe_open(copy, blocker)}"
+        label, text = describe_blocked_reader(
+            copy, f"group {group}", blocker, is_unusual=key in unusual
         )
         if is_unread:
             text += " The group has no offset there, but it reads other partitions of the topic."
         elif commits[key]["committed_offset"] > blocker["last_stable_offset"]:
             text += " The group has nevertheless committed a later offset."
             yield weigh("the group is past the open transaction", _PAST_BLOCKER_CAUSES, None)
-        label = Word.BLOCKED if key in unusual else Word.WAITING
         yield Fact(label, text, "unread_partition" if is_unread else "open_transaction")
     blockers = [copy.blockers[key] for key in blocked]
     yield from advise_on_open(copy, [*writers, *blockers])
@@ -656,7 +659,8 @@ def _describe_partition(copy: CopyTables, commit: Row, position: _Position | Non
         return Fact("Partition", f"{text}, which is no position. Its lag is unknown.", "no_offset")
     text += f", log end {position.replica['log_end_offset']}, lag {position.lag:,}."
     if blocker := copy.blockers.get((commit["topic"], commit["partition"])):
-        text += f" It is blocked at offset {blocker['last_stable_offset']}."
+        verb = "may be" if may_have_unread_marker(copy, blocker) else "is"
+        text += f" It {verb} blocked at offset {blocker['last_stable_offset']}."
     if position.lag > 0:
         replica = position.replica
         start = max(position.offset, copy.find_deleted_below(replica))

@@ -11,7 +11,11 @@ from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.logs.contents import Content, count_contents, describe_contents
 from pipeline.answers.logs.partitions import MAX_PARTITIONS, find_stable_range
 from pipeline.answers.overview import select_unusual
-from pipeline.answers.producers.transactions import advise_on_open, describe_open
+from pipeline.answers.producers.transactions import (
+    advise_on_open,
+    describe_blocked_reader,
+    may_have_unread_marker,
+)
 from pipeline.model.text import format_count, format_utc
 from pipeline.report.words import Row, join_some, name_partition
 from schemas.spark_jobs import STATUS_TEXTS, JobStatus
@@ -72,16 +76,15 @@ def _describe_blocks(copy: CopyTables, rows: list[Row], *, is_rewound: bool) -> 
     # A hanging transaction can lie behind an ordinary one.
     open_rows = [row for row in copy.open_transactions if (row["topic"], row["partition"]) in keys]
     unusual = {(row["topic"], row["partition"]) for row in select_unusual(copy, open_rows)}
-    blockers = [
-        copy.blockers[key] for key in sorted(keys, key=lambda key: (key not in unusual, key))
-    ]
-    text = (
-        f"With read_committed, the job cannot pass offset {blockers[0]['last_stable_offset']} of "
-        f"{name_partition(blockers[0])} because of {describe_open(copy, blockers[0])}"
+    uncertain = {key for key in keys if may_have_unread_marker(copy, copy.blockers[key])}
+    ranked = sorted(keys, key=lambda key: (key in uncertain, key not in unusual, key))
+    blockers = [copy.blockers[key] for key in ranked]
+    label, text = describe_blocked_reader(
+        copy, "the job", blockers[0], is_unusual=ranked[0] in unusual
     )
     if others := [name_partition(blocker) for blocker in blockers[1:]]:
         text += f" Transactions are also open in {join_some(others)}."
-    yield Fact(Word.BLOCKED if unusual else Word.WAITING, text, "open_transaction")
+    yield Fact(label, text, "open_transaction")
     if unusual or not is_rewound:
         yield from advise_on_open(copy, blockers)
 

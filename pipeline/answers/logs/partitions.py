@@ -16,6 +16,8 @@ from pipeline.answers.producers.endings import DUMP_DEEPLY, summarise_end
 from pipeline.answers.producers.transactions import (
     advise_on_open,
     describe_open,
+    lacks_end,
+    may_have_unread_marker,
     name_offsets,
     name_owner,
 )
@@ -80,7 +82,8 @@ def answer_topic(copy: CopyTables, topic: str) -> Iterator[Part]:
         end = replica["log_end_offset"]
         text = f"{name_partition(replica)}: last stable offset {_find_stable_offset(copy, replica)}, log end {end}"
         if key in copy.blockers:
-            text += ". It is blocked."
+            is_unsure = may_have_unread_marker(copy, copy.blockers[key])
+            text += ". It may be blocked." if is_unsure else ". It is blocked."
         elif skipped := end - data_ends.get(replica["replica_id"], end):
             text += (
                 f". It ends with {format_count(skipped, 'offset')} of markers or aborted records."
@@ -243,8 +246,9 @@ def describe_blockers(copy: CopyTables, blockers: Sequence[Row]) -> str:
     first = blockers[0]
     is_offsets = first["topic"] == OFFSETS_TOPIC
     readers = "Groups with pending offsets" if is_offsets else "read_committed consumers"
+    verb = "may wait" if may_have_unread_marker(copy, first) else "wait"
     text = (
-        f"{readers} wait in {name_partition(first)} at offset {first['last_stable_offset']} "
+        f"{readers} {verb} in {name_partition(first)} at offset {first['last_stable_offset']} "
         f"for {describe_open(copy, first)}"
     )
     others = [f"{name_partition(row)}@{row['last_stable_offset']}" for row in blockers[1:]]
@@ -265,7 +269,7 @@ def is_partly_read(copy: CopyTables, replica: Row) -> bool:
         return True
     if replica["high_watermark"] is None:
         return not replica["is_complete"]
-    return bool(replica["high_watermark"] > replica["log_end_offset"])
+    return lacks_end(replica)
 
 
 def name_marker(batch: Row) -> str:
@@ -371,8 +375,8 @@ def _describe_state(
     keys = dict.fromkeys((replica["topic"], replica["partition"]) for replica in replicas)
     blockers = [copy.blockers[key] for key in keys if key in copy.blockers]
     lines = []
-    if blockers:
-        lines.append(Fact(Word.BLOCKED, describe_blockers(copy, blockers), "open_transaction"))
+    if certain := [row for row in blockers if not may_have_unread_marker(copy, row)]:
+        lines.append(Fact(Word.BLOCKED, describe_blockers(copy, certain), "open_transaction"))
     hangs = [row for row in list_replica_hangs(copy) if (row.topic, row.partition) in keys]
     lines += [
         Fact(Word.BLOCKED, f"{row.title}.", "open_on_replica", row.finding_id) for row in hangs
@@ -380,6 +384,8 @@ def _describe_state(
     lines += describe_pending(
         copy, [row for row in copy.pending_commits if (row["topic"], row["partition"]) in keys]
     )
+    if uncertain := [row for row in blockers if may_have_unread_marker(copy, row)]:
+        lines.append(Fact(Word.UNKNOWN, describe_blockers(copy, uncertain), "open_transaction"))
     free = [row for row in replicas if (row["topic"], row["partition"]) not in copy.blockers]
     if unread := [*absent, *(name_partition(row) for row in free if is_partly_read(copy, row))]:
         lines.append(_describe_unread(name, unread, is_blocked=bool(blockers or hangs)))

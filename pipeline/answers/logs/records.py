@@ -30,6 +30,7 @@ from pipeline.answers.producers.endings import (
 from pipeline.answers.producers.transactions import (
     advise_on_open,
     describe_open,
+    may_have_unread_marker,
     name_offsets,
     name_owner,
 )
@@ -395,8 +396,11 @@ def _count_missing(copy: CopyTables, replica: Row, start: int, end: int) -> int:
 
 
 def _describe_wait(copy: CopyTables, blocker: Row) -> Iterator[Part]:
+    wait = "cannot read this far yet. They wait"
+    if may_have_unread_marker(copy, blocker):
+        wait = "may wait"
     text = (
-        f"read_committed consumers cannot read this far yet. They wait at offset {blocker['last_stable_offset']} "
+        f"read_committed consumers {wait} at offset {blocker['last_stable_offset']} "
         f"for {describe_open(copy, blocker)}"
     )
     yield Fact("Readers", text, "held_back")

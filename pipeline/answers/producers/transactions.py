@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pipeline.answers.answer import Cause, Fact, Part, decide, weigh
+from pipeline.answers.answer import Cause, Fact, Part, Word, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.detect import hanging_transaction
@@ -142,9 +142,21 @@ def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
     is_cut = any(doubt.kind is DoubtKind.FINDING_LIMIT for doubt in copy.doubts)
     if is_cut and row["judgement"] in HANGING:
         return [advise_blocked()]
+    causes = weigh(f"{subject} has no marker", _UNDECIDED_CAUSES, may_have_unread_marker(copy, row))
+    return [causes, advise_blocked()]
+
+
+def may_have_unread_marker(copy: CopyTables, row: Row) -> bool:
+    """Whether a transaction may only seem open, because a part of its log is damaged or missing."""
+    if row["judgement"] in (*HANGING, TxnJudgement.OPEN):
+        return False
     replica = copy.partitions[row["topic"], row["partition"]]
-    is_broken = replica["is_damaged"] or row["reason_code"] == Reason.BROKEN_LOG
-    return [weigh(f"{subject} has no marker", _UNDECIDED_CAUSES, is_broken), advise_blocked()]
+    return replica["is_damaged"] or lacks_end(replica) or row["reason_code"] == Reason.BROKEN_LOG
+
+
+def lacks_end(replica: Row) -> bool:
+    """Whether a copied log ends below its high watermark."""
+    return bool((replica["high_watermark"] or 0) > replica["log_end_offset"])
 
 
 def _describe_silence(copy: CopyTables, row: Row, end: EarlyEnd) -> Iterator[Fact]:
@@ -224,6 +236,24 @@ def describe_open(copy: CopyTables, partition_txn: Row) -> str:
         is_missing = judgement == TxnJudgement.OWNER_NOT_COPIED
         lack = f", because the copy lacks all or part of its partition of {TXN_TOPIC}"
         sentences.append(f"No deadline is known{lack if is_missing else reason}.")
-    if copy.partitions[partition_txn["topic"], partition_txn["partition"]]["is_damaged"]:
+    replica = copy.partitions[partition_txn["topic"], partition_txn["partition"]]
+    if replica["is_damaged"]:
         sentences.append("The log is damaged, so its marker may be among the unreadable bytes.")
+    elif lacks_end(replica) and judgement not in HANGING:
+        sentences.append(
+            f"The copy of the log ends at offset {replica['log_end_offset']}, below its high watermark "
+            f"{replica['high_watermark']}, so its marker may be in the missing part."
+        )
     return " ".join(sentences)
+
+
+def describe_blocked_reader(
+    copy: CopyTables, reader: str, blocker: Row, *, is_unusual: bool
+) -> tuple[Word, str]:
+    """Returns the first word and the text for a group or a job that has an open transaction before it."""
+    place = f"offset {blocker['last_stable_offset']} of {name_partition(blocker)}"
+    cause = f"because of {describe_open(copy, blocker)}"
+    if may_have_unread_marker(copy, blocker):
+        return Word.UNKNOWN, f"With read_committed, {reader} may wait at {place} {cause}"
+    word = Word.BLOCKED if is_unusual else Word.WAITING
+    return word, f"With read_committed, {reader} cannot pass {place} {cause}"
