@@ -17,7 +17,13 @@ from pyspark.sql import functions as F
 
 from pipeline.model.attempts import retry
 from pipeline.publishing.rows import PRESENT, Publication, Row
-from pipeline.publishing.target import FolderNotEmpty, TargetTable, format_ddl, open_tables
+from pipeline.publishing.target import (
+    FolderNotEmpty,
+    TargetTable,
+    format_ddl,
+    open_tables,
+    remove_empty_log,
+)
 from pipeline.settings.values import quote_name
 from pipeline.storage.arrow import parse_ddl
 from pipeline.storage.tables.job_names import name_subject
@@ -39,11 +45,17 @@ def publish(spark: SparkSession, target: str, publication: Publication) -> str |
 
     The merges of two clusters do not conflict, but the creation of a table and its maintenance can.
     """
-    return retry(
-        lambda: _merge_tables(open_tables(spark, target), publication),
-        may_pass=_may_be_conflict,
-        pauses_s=_PAUSES_S,
-    )
+    try:
+        return retry(
+            lambda: _merge_tables(open_tables(spark, target), publication),
+            may_pass=_may_be_conflict,
+            pauses_s=_PAUSES_S,
+        )
+    except FolderNotEmpty as error:
+        # Another driver would have created the table by now, so that one was killed.
+        if not remove_empty_log(error.table):
+            raise
+    return publish(spark, target, publication)
 
 
 def _may_be_conflict(error: Exception) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from delta.tables import DeltaTable
 from pyspark.errors import AnalysisException, ParseException
@@ -29,6 +29,14 @@ _NO_TABLE = ("DELTA_TABLE_ONLY_OPERATION", "DELTA_MISSING_DELTA_TABLE", "PATH_NO
 
 class FolderNotEmpty(AuditError):
     """A table's folder holds something, but no table. That also shows while another driver creates the table."""
+
+    def __init__(self, table: TargetTable) -> None:
+        super().__init__(
+            f"the folder {table.declaration.name} of the target is not empty, but holds no Delta table. It may hold "
+            "other files, or the rest of a first publication that was killed. Move that folder, or choose "
+            "another target"
+        )
+        self.table = table
 
 
 class TargetTable(NamedTuple):
@@ -117,10 +125,26 @@ def _create(stored: TargetTable) -> None:
     )
     # For IF NOT EXISTS, Delta takes any folder that is not empty for a table (`SupportsPathIdentifier`).
     if stored.path and not stored.exists():
-        raise FolderNotEmpty(
-            f"the folder {table.name} of the target is not empty, but holds no Delta table. It may hold other files, "
-            "or the rest of a first publication that was killed. Move that folder, or choose another target"
-        )
+        raise FolderNotEmpty(stored)
+
+
+def remove_empty_log(stored: TargetTable) -> bool:
+    """Removes the empty folders that Delta makes before a table's first commit, and says whether there were any.
+
+    It removes nothing if the table's folder has any file. Spark Connect gives no access to folders.
+    """
+    if session.is_connect(stored.spark):
+        return False
+    jvm: Any = stored.spark._jvm
+    to_path = jvm.org.apache.hadoop.fs.Path
+    folder = to_path(stored.path)
+    files = folder.getFileSystem(stored.spark._jsparkSession.sessionState().newHadoopConf())
+    if files.listFiles(folder, True).hasNext():
+        return False
+    log_folders = [to_path(folder, name) for name in ("_delta_log/_staged_commits", "_delta_log")]
+    # Without recursion, Hadoop deletes only an empty folder.
+    removed = [files.delete(path, False) for path in log_folders]
+    return any(removed)
 
 
 def format_ddl(columns: Iterable[Column]) -> str:

@@ -128,16 +128,16 @@ def test_a_foreign_table_fails_the_command_but_not_the_audit(tmp_path, capsys, m
 
 
 def test_a_folder_without_a_table_is_named_before_any_row_is_written(spark, tmp_path, monkeypatch):
-    """A kill can leave an empty `_delta_log`."""
+    """A kill can leave an empty `_delta_log`. Alone, that does not stop the next publication."""
     monkeypatch.setattr(merge, "_PAUSES_S", ())
     lake, output = tmp_path / "lake", store_night(tmp_path / "out", 1, {})
-    (lake / "metric" / "_delta_log").mkdir(parents=True)
+    (lake / "metric" / "_delta_log" / "_staged_commits").mkdir(parents=True)
     (lake / "metric" / "notes.txt").write_text("ours")
-    for leftover in ("notes.txt", "_delta_log"):
-        with pytest.raises(NotPublished, match="folder metric"):
-            publish_stored(output, None, str(lake), spark)
-        assert not list(lake.rglob("*.parquet"))
-        (lake / "metric" / leftover).rename(tmp_path / leftover)
+    with pytest.raises(NotPublished, match="folder metric"):
+        publish_stored(output, None, str(lake), spark)
+    assert not list(lake.rglob("*.parquet"))
+    assert (lake / "metric" / "_delta_log" / "_staged_commits").is_dir()
+    (lake / "metric" / "notes.txt").unlink()
     publish_stored(output, None, str(lake), spark)
     assert len(read(lake, "run")) == 1
 
