@@ -223,9 +223,15 @@ def open_query(
 def collect_cells(spark: SparkSession, query: str, **values: object) -> list[list[str]]:
     """Returns the names of the columns, then the rows as texts."""
     with open_query(spark, query, values) as frame:
-        rows = frame.limit(MAX_ROWS + 1).collect()
-    check_row_count(len(rows))
-    return [list(map(format_cell, row)) for row in (frame.columns, *rows)]
+        try:
+            rows = frame.limit(MAX_ROWS + 1).collect()
+            check_row_count(len(rows))
+            return [list(map(format_cell, row)) for row in (frame.columns, *rows)]
+        except (ValueError, OverflowError) as error:  # Spark's dates reach further than Python's.
+            raise UsageError(
+                f"a value of the result cannot be printed: {sanitise(str(error))}. Cast its column to a string. "
+                "If you convert a number to a time, check its unit."
+            ) from None
 
 
 def check_row_count(count: int) -> None:

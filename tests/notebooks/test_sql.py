@@ -131,6 +131,15 @@ def test_an_unknown_name_leads_to_a_query_that_lists_the_names(
     assert any(name in row for row in sql.collect_cells(spark, listing))
 
 
+@pytest.mark.parametrize(
+    "value", ["timestamp_millis(1799117956177000)", "date_from_unix_date(3000000)"]
+)
+def test_a_date_that_python_cannot_hold_is_named(spark, value):
+    with pytest.raises(UsageError, match="year"):
+        sql.collect_cells(spark, f"select {value}")
+    assert sql.collect_cells(spark, f"select string({value})")[1][0].startswith("+")
+
+
 def test_a_result_with_too_many_rows_is_refused(spark, monkeypatch):
     monkeypatch.setattr(sql, "MAX_ROWS", 2)
     assert sql.collect_cells(spark, "select * from range(2)") == [["id"], ["0"], ["1"]]
