@@ -255,6 +255,8 @@ class SendCheck:
             )
         if rows.without_id:
             text = f"the id of {format_count(rows.without_id, 'row')} of {source} is null or empty"
+            if rows.first_line_without_id is not None:
+                text += f", first in line {rows.first_line_without_id:,}"
             yield DeliveryObstacle.NOT_DECODED, text
         if rows.in_other_case:
             yield (

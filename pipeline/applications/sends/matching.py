@@ -109,6 +109,7 @@ class RowTotals(NamedTuple):
 
     Attributes:
         in_other_case: Those of `of_other_topics` whose topic differs from an output only in its letter case.
+        first_line_without_id: Where a file has the first such row. A table has no lines.
     """
 
     all: int
@@ -116,6 +117,7 @@ class RowTotals(NamedTuple):
     without_outcome: int
     without_id: int
     in_other_case: int
+    first_line_without_id: int | None
 
 
 class SendMatch:
@@ -154,20 +156,22 @@ class SendMatch:
         self.records = describe_topic_records(run, entry, packed, events)
         self.sends = sifted.where(IS_SEND).where(is_own & has_outcome & has_id).select(SEND.names)
         self.ids = keep_rows(join_ids(self.sends, self.records.rows), is_lazy=True)
+        lacks_id = is_own & has_outcome & ~has_id
         kinds = (
             F.lit(True),
             ~is_own,
             is_own & ~has_outcome,
-            is_own & has_outcome & ~has_id,
+            lacks_id,
             ~is_own & F.lower("topic").isin([topic.lower() for topic in entry.output_topics]),
         )
-        ((arrived_count, other_count, row_count, *uncompared_counts),) = sifted.select(
+        ((arrived_count, other_count, row_count, *uncompared),) = sifted.select(
             F.sum("dropped_sends"),
             F.sum("dropped_others"),
             *(F.count_if(F.expr(IS_SEND) & is_kind) for is_kind in kinds),
+            F.min(F.when(F.expr(IS_SEND) & lacks_id, F.col("line"))),
         ).collect()
         dropped = _total_dropped(arrived_count or 0, other_count or 0)
-        self.row_totals = RowTotals(row_count + dropped.arrived, *uncompared_counts)
+        self.row_totals = RowTotals(row_count + dropped.arrived, *uncompared)
         self.totals = [*_collect_totals(self.ids), dropped]
 
     @cached_property

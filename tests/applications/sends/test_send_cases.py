@@ -136,6 +136,7 @@ def audit(spark, tmp_path_factory):
         spell_differently(Sender(broker, "spelled_outbox", OUTBOX)),
         HalfWritten(broker, "half").send("a").drop("whole", "ha"),
         WithTopics(broker, "cased").send("a"),
+        Sender(broker, "blank").send("a").drop("").send("b"),
         told,
         Sender(broker, "undated", ()).send("a").drop("x").send("b"),
         Sender(broker, "wrong", by={"input": "id", "output": "key"}).send("a", "b"),
@@ -176,6 +177,7 @@ def audit(spark, tmp_path_factory):
         ("spelled_outbox", [("lost?", 1)], "ambiguous", {"arrived": 2, "missing": 1}),
         ("half", [("lost", 1)], "not_decoded", {"arrived": 1, "missing": 1, "unchecked": 1}),
         ("cased", [], "no_match", {"arrived": 1}),
+        ("blank", [], "not_decoded", {"arrived": 2, "unchecked": 1}),
         ("told", [("lost", 1)], None, {"arrived": 2, "missing": 1}),
         ("local", [("lost?", 1)], "not_due", {"arrived": 2, "missing": 1}),
         ("undated", [("lost?", 1)], "not_due", {"arrived": 2, "missing": 1}),
@@ -212,6 +214,10 @@ def test_a_loss_without_a_cause_names_a_gap_in_the_sequences(audit):
     assert "77" in finding["explanation"]
     assert "offset 1" in finding["explanation"]
     assert "sequence" not in audit.findings["outbox"][0]["explanation"]
+
+
+def test_a_send_without_an_id_is_named_by_its_line(audit):
+    assert "line 3" in audit.rows["blank"]["obstacle_text"]
 
 
 def test_the_run_fails_and_its_tables_pass_their_checks(audit):
