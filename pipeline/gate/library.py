@@ -14,6 +14,7 @@ from importlib.util import LazyLoader, find_spec, module_from_spec
 from types import ModuleType
 
 from pipeline.gate import unused_packages
+from pipeline.spark_compat import silence_pandas_warning
 
 _CONNECT_MESSAGES = "pyspark.sql.connect.proto"
 
@@ -80,6 +81,7 @@ def _hide_unusable_spark_connect() -> Iterator[None]:
             del sys.modules[_CONNECT_MESSAGES]
 
 
+silence_pandas_warning()  # Great Expectations imports Spark Connect, also in a command that starts no Spark.
 _import_on_first_use("scipy", "stats")
 
 with _hide_unused_packages(), _hide_unusable_spark_connect(), _postpone("altair"):

@@ -32,6 +32,12 @@ def test_only_a_user_of_spark_connect_gets_its_error(module: str) -> None:
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.slow
+def test_the_library_loads_without_a_warning() -> None:
+    done = run_command(sys.executable, "-c", "import pipeline.gate.library", cwd=ROOT)
+    assert (done.returncode, done.stderr) == (0, "")
+
+
 CHARTS = """
 import sys
 import pipeline.gate.library
