@@ -21,6 +21,8 @@ _UNDECODED_BYTE = re.compile(r"[\udc80-\udcff]")
 def _escape_character(character: str) -> str:
     if unicodedata.category(character) not in _UNSAFE_CATEGORIES:
         return character
+    if _UNDECODED_BYTE.fullmatch(character):
+        return f"\\x{ord(character) & 0xFF:02x}"
     return "".join(f"\\x{byte:02x}" for byte in character.encode("utf-8", "surrogatepass"))
 
 
@@ -29,7 +31,8 @@ def sanitise(text: str) -> str:
 
     Control characters (C0, DEL, C1), format and bidirectional characters, line and paragraph
     separators, private and unassigned code points and lone surrogates become ``\xNN`` of their
-    UTF-8 bytes. A backslash stays as it is, so sanitising twice changes nothing.
+    UTF-8 bytes, and a byte that was not UTF-8 shows its own value. A backslash stays as it is, so sanitising twice
+    changes nothing.
     """
     if text.isascii() and text.isprintable():
         return text
@@ -50,5 +53,4 @@ def _quote_word(word: str) -> str:
     if "\0" in word:  # A shell would cut the word there, and so name something else.
         return "<name-with-a-NUL-character>"
     escaped = word.replace("\\", "\\\\").replace("'", "\\'")
-    escaped = _UNDECODED_BYTE.sub(lambda match: f"\\x{ord(match[0]) & 0xFF:02x}", escaped)
     return f"$'{sanitise(escaped)}'"

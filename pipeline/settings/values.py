@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import reprlib
 from collections.abc import Callable
 from datetime import UTC, date, datetime, timedelta
 from email.utils import parsedate_to_datetime
@@ -97,7 +98,9 @@ def _parse_whole(text: str) -> int:
     try:
         number = int(text, 0 if text.startswith(_OTHER_BASES) else 10)
     except ValueError:
-        raise ValueError(f"a whole number is expected, such as 1000, not {text!r}") from None
+        raise ValueError(
+            f"a whole number is expected, such as 1000, not {reprlib.repr(text)}"
+        ) from None
     if abs(number) > _MAX_WHOLE:
         raise ValueError(f"{number} is too large")
     return number

@@ -165,7 +165,7 @@ def _list_zip(path: str) -> Iterator[Member]:
             if why is None and info.flag_bits & _ENCRYPTED:
                 why = "encrypted"
             if why is None and info.compress_type not in _ZIP_METHODS:
-                why = "compressed with a method that the audit cannot read"
+                why = "not compressed with deflate, so unpack the archive first"
             place = ArchivePlace(
                 PlaceKind.ZIP, number, info.file_size, f"{info.CRC:08x}", path
             ).encode()

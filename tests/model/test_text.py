@@ -63,5 +63,9 @@ def test_a_shell_passes_a_printed_name_on_unchanged(name: str) -> None:
     assert subprocess.check_output(["bash", "-c", command]) == os.fsencode(f"--group{name}")
 
 
+def test_a_byte_that_is_no_text_shows_its_own_value() -> None:
+    assert sanitise(os.fsdecode(b"path\xff")) == r"path\xff"
+
+
 def test_a_name_that_no_shell_can_pass_does_not_become_another_name() -> None:
     assert "billing" not in format_option("--group", "billing\0old")

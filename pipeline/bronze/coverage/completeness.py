@@ -30,6 +30,7 @@ from pipeline.bronze.inputs.inventory import EXPORT, LOG, LogDir, Plan, Skipped
 from pipeline.bronze.inputs.metadata import HIGH_WATERMARKS, META_PROPERTIES
 from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.grouping import group_rows
+from pipeline.model.text import join_first
 from pipeline.wire.altered import is_altered
 from pipeline.wire.batch import is_not_judged
 from schemas.codes import TXN_TOPIC
@@ -64,9 +65,8 @@ def find_gaps(path: str) -> list[CopyGap] | UnknownCompleteness:
     """
     plan = build_plan([path])
     if not any(file.kind == "log" for file in plan.files):
-        return UnknownCompleteness(
-            "; ".join(map(str, list_unread(plan))) or describe_missing_logs(plan)
-        )
+        unread = join_first(list(list_unread(plan)), 3, "; ")
+        return UnknownCompleteness(unread or describe_missing_logs(plan))
     sources = {replica.source for replica in plan.replicas}
     if sources and LOG not in sources:
         kind = "an export" if EXPORT in sources else "a dump text"
