@@ -27,6 +27,7 @@ from benchmarks import peer, shop, transforms
 from benchmarks.object_store import Trial
 from benchmarks.records import KAFKA_VERSION, open_peer
 from kafka_transaction_audit.testing import KafkaAudit
+from pipeline.model.attempts import retry
 from pipeline.model.installation import ROOT
 from tests.lab.broker import Cluster
 from tests.lab.lab import Lab
@@ -178,6 +179,16 @@ def time_output(logs: Path, folder: Path, output: str, place: str) -> None:
     time_command(f"publish, {place}", "published run", "publish", folder / f"lake {place}", *stored)
 
 
+def create_offsets_topic(bootstrap: str) -> None:
+    """Without `__consumer_offsets`, `mirror` waits ten seconds for a coordinator. A new one may refuse at first."""
+    with closing(open_peer(bootstrap)) as consumer:
+        retry(
+            lambda: consumer.committed([TopicPartition("orders-0", 0)], timeout=60),
+            may_pass=lambda error: isinstance(error, KafkaException),
+            pauses_s=(1, 2, 4, 8),
+        )
+
+
 def time_size(folder: Path, services: int, orders: int, delay_s: float) -> None:
     folder.mkdir(parents=True)
     lab = Lab(Cluster(KAFKA_VERSION, folder / "source"))
@@ -190,9 +201,7 @@ def time_size(folder: Path, services: int, orders: int, delay_s: float) -> None:
         shop.write_shop(lab.cluster.bootstrap, folder, services, orders)
         for service in range(services):
             shop.write_orders(target.bootstrap, service, orders)
-        # This creates `__consumer_offsets`. Without it, `mirror` waits ten seconds for a coordinator.
-        with closing(open_peer(target.bootstrap)) as consumer:
-            consumer.committed([TopicPartition("orders-0", 0)], timeout=60)
+        create_offsets_topic(target.bootstrap)
         time_running_cluster(lab, target.bootstrap, folder, services)
     logs = lab.cluster.brokers[0].disks["."]
     with print_time("  peer: kafka-dump-log"):
