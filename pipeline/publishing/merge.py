@@ -55,7 +55,7 @@ def publish(spark: SparkSession, target: str, publication: Publication) -> str |
         # Another driver would have created the table by now, so that one was killed.
         if not remove_empty_log(error.table):
             raise
-    return publish(spark, target, publication)
+    return _merge_tables(open_tables(spark, target), publication)
 
 
 def _may_be_conflict(error: Exception) -> bool:

@@ -87,7 +87,7 @@ def _write(root: Path, changes: dict[str, Row], *other_ids: str) -> str:
         ("", {"partition_txn": IN_FLIGHT}, "BLOCKED", "open:running"),
         ("", {"partition_txn": IN_FLIGHT, "replica": {"high_watermark": 3}}, "UNKNOWN", "open:marker_unreadable"),
         ("", {"partition_txn": IN_FLIGHT, "replica": {"is_damaged": True}}, "UNKNOWN", "open:marker_unreadable"),
-        ("", {"partition_txn": HANG, "replica": {"is_damaged": True}}, "BLOCKED", "open_transaction"),
+        ("", {"partition_txn": HANG, "replica": {"is_damaged": True}}, "BLOCKED", "open:marker_unreadable"),
         ("@0", {"batch": {"records_count": 0}}, "REMOVED", "compacted"),
         ("@0", {"batch": {"last_offset": 1}}, "COMMITTED", "readable_if_kept"),
         ("@0", {"partition_txn": {"marker_type": None}}, "UNKNOWN", "exact"),

@@ -142,14 +142,16 @@ def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
     is_cut = any(doubt.kind is DoubtKind.FINDING_LIMIT for doubt in copy.doubts)
     if is_cut and row["judgement"] in HANGING:
         return [advise_blocked()]
-    causes = weigh(f"{subject} has no marker", _UNDECIDED_CAUSES, may_have_unread_marker(copy, row))
+    causes = weigh(f"{subject} has no marker", _UNDECIDED_CAUSES, _is_log_broken(copy, row))
     return [causes, advise_blocked()]
 
 
 def may_have_unread_marker(copy: CopyTables, row: Row) -> bool:
     """Whether a transaction may only seem open, because a part of its log is damaged or missing."""
-    if row["judgement"] in (*HANGING, TxnJudgement.OPEN):
-        return False
+    return row["judgement"] not in (*HANGING, TxnJudgement.OPEN) and _is_log_broken(copy, row)
+
+
+def _is_log_broken(copy: CopyTables, row: Row) -> bool:
     replica = copy.partitions[row["topic"], row["partition"]]
     return replica["is_damaged"] or lacks_end(replica) or row["reason_code"] == Reason.BROKEN_LOG
 
@@ -236,15 +238,18 @@ def describe_open(copy: CopyTables, partition_txn: Row) -> str:
         is_missing = judgement == TxnJudgement.OWNER_NOT_COPIED
         lack = f", because the copy lacks all or part of its partition of {TXN_TOPIC}"
         sentences.append(f"No deadline is known{lack if is_missing else reason}.")
-    replica = copy.partitions[partition_txn["topic"], partition_txn["partition"]]
+    return " ".join([*sentences, *_describe_unread_part(copy, partition_txn)])
+
+
+def _describe_unread_part(copy: CopyTables, row: Row) -> Iterator[str]:
+    replica = copy.partitions[row["topic"], row["partition"]]
     if replica["is_damaged"]:
-        sentences.append("The log is damaged, so its marker may be among the unreadable bytes.")
-    elif lacks_end(replica) and judgement not in HANGING:
-        sentences.append(
+        yield "The log is damaged, so its marker may be among the unreadable bytes."
+    elif lacks_end(replica) and row["judgement"] not in HANGING:
+        yield (
             f"The copy of the log ends at offset {replica['log_end_offset']}, below its high watermark "
             f"{replica['high_watermark']}, so its marker may be in the missing part."
         )
-    return " ".join(sentences)
 
 
 def describe_blocked_reader(
