@@ -4,6 +4,7 @@ Promise: No promise is broken. The audit reports the marker so that nobody mista
 
 Rule: A partition has an ABORT marker. The coordinator's log is complete for that time, but it has no transaction for
 the marker. A marker that ends no records and equals an earlier one is a repeat, and so `marker_audit/duplicate`.
+The finding is not proven if only its time shows that, and the order of the producer's markers would allow a decision.
 
 Normal: Operators write such a marker to end a hanging transaction.
 
@@ -27,6 +28,7 @@ from pipeline.detect.common.rows import UNUSUAL_TXNS
 from pipeline.detect.markers.classes import TORN, WRONG_OUTCOME
 from pipeline.detect.markers.corrections import is_marker_harmless
 from pipeline.model.advice import Advice, Step
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.premises import Premise
 from pipeline.model.text import format_value
@@ -65,6 +67,9 @@ def find(facts: Facts) -> Iterator[Finding]:
             and txn.reason_code != Reason.SURPLUS_ABORT
         ):
             may_be_committed = txn.basis is not None and txn.basis.points_to_commit
+            is_by_time = txn.reason_code == Reason.ONLY_BY_TIME
+            verb = "may have been" if is_by_time else "was"
+            lack = "has a time that fits no record" if is_by_time else "has no record"
             ended = (
                 "none of the records that the log holds"
                 if txn.first_offset is None
@@ -72,9 +77,11 @@ def find(facts: Facts) -> Iterator[Finding]:
             )
             yield txn.describe_marker(
                 label=MANUAL_ABORT.name,
-                title=f"A transaction in {txn.name} was aborted at offset {txn.marker_offset} without its coordinator",
+                assumes=Assumption.TIMES_MATCH_MARKERS.unless(not is_by_time),
+                title=f"A transaction in {txn.name} {verb} aborted at offset {txn.marker_offset} without its "
+                "coordinator",
                 explanation=f"The ABORT marker of producer {txn.producer_id} (epoch {txn.marker_epoch}, coordinator "
-                f"epoch {format_value(txn.marker_coordinator_epoch)}) has no record in __transaction_state. Such a "
+                f"epoch {format_value(txn.marker_coordinator_epoch)}) {lack} in __transaction_state. Such a "
                 "marker usually comes from an operator, through kafka-transactions.sh abort or "
                 f"Admin.abortTransaction. It ended {ended}.",
                 advice=Advice(_SEND_AGAIN if may_be_committed else _NOTHING),

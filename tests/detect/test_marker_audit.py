@@ -178,6 +178,24 @@ def test_a_manual_abort_is_not_taken_for_the_marker_of_a_commit(faults_of_manual
     assert faults_of_manual_abort == ([MANUAL] if has_marker else [MISSING, MANUAL])
 
 
+def test_an_abort_that_only_its_time_calls_an_operators_is_no_sign_of_a_wrong_clock(tmp_path):
+    """By their order, the second ABORT may repeat the first, and the operator's may be the coordinator's."""
+    logs = start(1, OTHER, at=-90_000)
+    logs.transaction(0, kind=ABORT)
+    logs.transaction(10_000)
+    logs.state(20_000, ONGOING)
+    logs.state(20_010, PREPARE[ABORT])
+    logs.mark(20_015, kind=ABORT)
+    logs.state(20_020, COMPLETE[ABORT])
+    logs.write(25_000)
+    logs.commit_regularly(30_000, 1_200_000, OTHER, every_ms=60_000)
+    logs.mark(1_200_000, kind=ABORT)
+    logs.commit_regularly(1_230_000, 1_500_000, OTHER, every_ms=60_000)
+    logs.write_to(tmp_path)
+    found = [(row["class"], row["certainty"]) for row in harness.find_faults(tmp_path)]
+    assert found == [("manual_abort", "consistent_with")]
+
+
 @shared_fixture
 def second_marker(root, kind, at, has_data):
     logs = start(1, version=1)

@@ -201,14 +201,15 @@ def test_regular_transactions_do_not_hide_clocks_that_are_far_apart():
     assert torn.matches.tolist() == list(range(24))
 
 
-@pytest.mark.parametrize(("earlier_epoch", "is_untimed"), [(0, True), (2, False)])
-def test_an_abort_with_a_forgotten_coordinator_epoch_shows_no_clock(earlier_epoch, is_untimed):
-    """The last transaction lost its marker. Minutes later, an operator aborted it on the next leader."""
+@pytest.mark.parametrize(("earlier_epoch", "match"), [(0, 2), (2, -1)])
+def test_an_abort_on_the_next_leader_shows_no_clock(earlier_epoch, match):
+    """The last transaction lost its marker, and an operator aborted it. The new leader may not know the epoch."""
     coordinator = {"prepare_leader_epoch": earlier_epoch, "complete_leader_epoch": earlier_epoch}
     txns = [*make_txns((0, 230), 80, **coordinator), txn(75_000, 75_001, ABORT, **coordinator)]
     markers = make_markers((30, 280), coordinator_epoch=earlier_epoch)
     alignment = align([*markers, marker(300_000, ABORT, leader_epoch=2)], txns)
-    assert alignment.is_untimed.tolist() == [False, False, is_untimed]
+    assert not alignment.is_untimed.any()
+    assert alignment.matches[-1] == match
 
 
 @pytest.mark.parametrize(("unmarked_ms", "is_shifted"), [(50_000, True), (200_000, False)])

@@ -93,6 +93,21 @@ def test_a_wrong_clock_is_measured_and_proves_nothing(story, ahead_ms):
     assert all(abs(ms - ahead_ms) < 10 for ms in judged.txn_columns["clock_ahead_ms"].tolist())
 
 
+@pytest.mark.parametrize(
+    ("story", "alignment"),
+    [
+        pytest.param("A", "aligned", id="nothing shows the clock, and the order fits"),
+        pytest.param("CA", "manual_abort", id="one earlier marker"),
+        pytest.param("CCCA", "manual_abort", id="three earlier markers"),
+        pytest.param("CC", "other_clock", id="no operator writes a COMMIT"),
+    ],
+)
+def test_an_abort_that_replaces_a_lost_one_shows_no_wrong_clock(story, alignment):
+    txns, expected = tell(story)
+    txns[-1]["marker_ms"] += 1_200_000
+    assert list_alignments(judge_stopped(txns, expected))[-1] == alignment
+
+
 def test_a_single_broker_has_no_other_clock():
     txns, expected = tell("A", ahead_ms=200_000)
     assert list_alignments(judge_stopped(txns, expected, has_one_clock=True)) == ["manual_abort"]

@@ -102,20 +102,30 @@ def test_a_surplus_commit_may_push_the_last_marker_beyond_the_coordinators_log(s
 
 @pytest.mark.parametrize("judge_copy", [judge_stopped, judge_running])
 @pytest.mark.parametrize(
-    ("story", "place", "alignment"),
+    ("story", "place", "reason"),
     [
-        pytest.param("a", 0, "manual_abort", id="the only transaction"),
-        pytest.param("CCaCC", 2, "manual_abort", id="among commits"),
-        pytest.param("ACACC", 2, "manual_abort", id="the first ABORT ends records"),
-        pytest.param("ACaCC", 2, "other_clock", id="the first ABORT may be a repeat"),
+        pytest.param("a", 0, None, id="the only transaction"),
+        pytest.param("CCaCC", 2, None, id="among commits"),
+        pytest.param("ACACC", 2, None, id="the first ABORT ends records"),
+        pytest.param("ACaCC", 2, Reason.ONLY_BY_TIME, id="the first ABORT may be a repeat"),
     ],
 )
-def test_an_operator_aborts_a_write_that_came_after_its_abort(story, place, alignment, judge_copy):
+def test_an_operator_aborts_a_write_that_came_after_its_abort(story, place, reason, judge_copy):
     txns, expected = tell(story)
     add_marker(txns, place, place, first_offset=0)
     for row in expected[place + 1 :]:
         row["added_ms"] = row["prepare_ms"] - 10
-    assert list_alignments(judge_copy(txns, expected))[place + 1] == alignment
+    columns = judge_copy(txns, expected).txn_columns
+    assert columns["alignment"][place + 1] == "manual_abort"
+    assert columns["reason_code"][place + 1] == reason
+
+
+@pytest.mark.parametrize(("lost", "alignment"), [(0, "manual_abort"), (2, "other_clock")])
+def test_an_abort_that_may_be_a_missing_marker_is_not_called_an_operators(lost, alignment):
+    txns, expected = tell("A" * 12)
+    add_marker(txns, 8, 8, first_offset=0)
+    del txns[3 : 3 + lost]
+    assert list_alignments(judge_running(txns, expected))[9 - lost] == alignment
 
 
 @pytest.mark.parametrize("step_ms", [-5_000, 5_000])

@@ -64,12 +64,12 @@ def list_marker_causes(
         is_torn: A finding says that the transaction was committed in other partitions.
     """
     alignment = partition_txn["alignment"]
+    if partition_txn["reason_code"] == Reason.ONLY_BY_TIME:
+        return BY_COORDINATOR | {AbortCause.OPERATOR, AbortCause.STRAY_MARKER}
     if alignment == MarkerAlignment.MANUAL_ABORT:
         return frozenset({AbortCause.OPERATOR})
     if partition_txn["reason_code"] == Reason.SKIPPED:
         return frozenset({AbortCause.LOST_MARKER})
-    if partition_txn["reason_code"] == Reason.ONLY_BY_TIME:
-        return BY_COORDINATOR | {AbortCause.OPERATOR, AbortCause.STRAY_MARKER}
     if alignment in _AGAINST_DECISION or partition_txn["reason_code"] == Reason.SURPLUS_ABORT:
         return frozenset({AbortCause.OPERATOR, AbortCause.STRAY_MARKER})
     if is_torn:

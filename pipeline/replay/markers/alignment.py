@@ -289,8 +289,10 @@ class Alignment:
             self.matches[own] = rows
             is_early = markers.ms[own] < expected.prepare_ms[rows] - self.skew_ms
             is_late = markers.ms[own] > expected.end_ms[rows] + self.skew_ms
-            if has_one_clock or is_regular[own].sum() >= MIN_VOTERS:
-                is_late &= is_crowded(is_early | is_late)  # A single marker may really be late.
+            # A single marker may really be late. An operator who replaces a lost ABORT always is.
+            is_clock_shown = has_one_clock or is_regular[own].sum() >= MIN_VOTERS
+            may_be_late = (markers.type[own] == ABORT) | is_clock_shown
+            is_late &= ~may_be_late | is_crowded(is_early | is_late)
             self.is_untimed[own] = is_early | is_late
 
     def _select_opposite(self, own: Longs, is_regular: Mask, rows: Longs) -> Longs:

@@ -41,7 +41,7 @@ from pipeline.replay.markers.intervals import (
     take_or_none,
     to_optional,
 )
-from pipeline.replay.markers.labels import MarkerAlignment
+from pipeline.replay.markers.labels import MarkerAlignment, MarkerStatus
 from pipeline.replay.markers.order import refute_by_order
 from pipeline.replay.markers.partition import Key, PartitionHistory, TxnColumns
 from pipeline.replay.markers.reasons import Reason
@@ -53,7 +53,8 @@ from pipeline.replay.markers.visit_judgement import find_listed_start, judge_wit
 from pipeline.silver.array_rows import Columns, count_rows, take_or_null
 
 _NO_ID = np.array(None)
-_FAULTS = (
+_AGAINST_DECISION = (
+    MarkerAlignment.MANUAL_ABORT,
     MarkerAlignment.TORN,
     MarkerAlignment.UNEXPECTED,
     MarkerAlignment.WRONG_OUTCOME,
@@ -215,8 +216,8 @@ class _TxnJudge:
         is_named = np.append(partition.alignment.names_marker, False)[self._matches]
         refuted = np.flatnonzero(partition.is_refuted & ~is_named)
         by_hand = refuted[self._alignments[refuted] == MarkerAlignment.MANUAL_ABORT]
-        self._alignments[by_hand] = MarkerAlignment.OTHER_CLOCK
-        self._unproven_markers = refuted[is_one_of(self._alignments[refuted], _FAULTS)]
+        self._alignments[by_hand[self._has_further_doubt(by_hand)]] = MarkerAlignment.OTHER_CLOCK
+        self._unproven_markers = refuted[is_one_of(self._alignments[refuted], _AGAINST_DECISION)]
 
     def judge(self, transactional_ids: NDArray[np.object_]) -> tuple[Columns, Longs]:
         """Returns the computed columns of `silver.partition_txn`, and `Judged.matches`."""
@@ -261,6 +262,22 @@ class _TxnJudge:
             "listed_start_ms": listed_start_ms,
             "clock_ahead_ms": take_or_none(self._measure_clocks(), marker_of),
         }, matches
+
+    def _has_further_doubt(self, aborts: Longs) -> Mask:
+        """Takes ABORT markers that only their time calls an operator's, and says whether more than that is odd.
+
+        If nothing is, each decision has its marker, and the records are aborted under either reading. That is what
+        an operator's abort of a late write looks like, so it is no reason to distrust the clocks.
+        """
+        partition = self._partition
+        lacks_marker = (partition.statuses == MarkerStatus.MISSING) | partition.signs.astype(bool)
+        is_doubted: Mask = np.isin(
+            partition.markers.producer_id[aborts], partition.expected.producer_id[lacks_marker]
+        )
+        is_doubted |= np.isin(aborts, [foreign.marker for foreign in self._foreign_markers])
+        is_doubted |= self._raises_epoch(aborts)
+        is_doubted |= partition.alignment.is_untimed.any()
+        return is_doubted
 
     def _measure_clocks(self) -> Longs:
         """Returns `clock_ahead_ms` for each marker."""
