@@ -127,8 +127,10 @@ class Advice:
                     )
                 case Step(text):
                     # Its cases become paragraphs, and the other fields only order the steps of an answer.
-                    plain = part._replace(cases=(), number=None, stage=0, kind="", question=None)
-                    paragraphs.append(plain._replace(text=text.strip()))
+                    plain = part._replace(
+                        text=text.strip(), cases=(), number=None, stage=0, kind="", question=None
+                    )
+                    paragraphs.append(plain)
                 case Case(text):
                     paragraphs.append(Step(text, role=Role.CASE))
                 case str():
@@ -142,7 +144,7 @@ class Advice:
         object.__setattr__(self, "paragraphs", tuple(filled))
 
     def __str__(self) -> str:
-        return "".join(words + (command or "") for words, command in self.to_pieces())
+        return join_pieces(self.to_pieces())
 
     def __bool__(self) -> bool:
         return bool(self.paragraphs)
@@ -215,6 +217,8 @@ class Advice:
 
     def fit_to_release(self, at_least: tuple[int, ...] | None) -> Advice:
         """Takes the version that the brokers have at least, and returns the advice with its final texts."""
+        if not any(step.write_text for step in self.paragraphs):
+            return self
         return self._from_paragraphs(
             step._replace(text=step.write_text(at_least), write_text=None)
             if step.write_text
@@ -231,6 +235,10 @@ class Advice:
             )
             for step in self.paragraphs
         )
+
+
+def join_pieces(pieces: Iterable[StoredPiece]) -> str:
+    return "".join(words + (command or "") for words, command in pieces)
 
 
 def _parse_piece(words: str, command: str | None) -> Step:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any, NamedTuple, NotRequired, Protocol, TypedDict
 
-from pipeline.model.advice import Advice, are_plain
+from pipeline.model.advice import Advice, are_plain, join_pieces
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption, derive_certainty, read_assumptions
 from pipeline.model.earlier_formats import correct_advice, guess_marks, recover_advice
@@ -166,7 +166,10 @@ class Finding:
 
     def is_of(self, *classes: ClassName) -> bool:
         """Whether it has one of these classes. Inside its detector it has no code yet, and the name alone decides."""
-        return any(self.label == entry.name and self.code in ("", entry.code) for entry in classes)
+        for entry in classes:  # noqa: SIM110 - an incident asks millions of times, and `any` is slower
+            if self.label == entry.name and self.code in ("", entry.code):
+                return True
+        return False
 
     def apply_assumptions(self, highest: str, usual_refutation: str) -> Finding:
         """Returns the finding with the certainty and the `refuted_by` that follow from its open assumptions.
@@ -205,13 +208,13 @@ class Finding:
 
     def to_row(self, run_id: str | None = None) -> dict[str, Any]:
         """Returns the columns of `gold.finding`, in their order."""
+        pieces = self.advice.to_pieces()
         row = {name: getattr(self, name) for name in _PLAIN_COLUMNS} | {
             "run_id": run_id,
             "class": self.label,
-            "advice": str(self.advice),
+            "advice": join_pieces(pieces),
             "advice_steps": [
-                {"instruction": words, "command": command}
-                for words, command in self.advice.to_pieces()
+                {"instruction": words, "command": command} for words, command in pieces
             ],
             "advice_marks": self.advice.to_marks(),
             "evidence": [item._asdict() for item in self.evidence],
