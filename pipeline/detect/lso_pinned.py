@@ -36,6 +36,7 @@ from pipeline.detect.hangs.left_behind import select_left_behind
 from pipeline.detect.hangs.open_transactions import (
     ENDS_WITH_MARKER,
     FOLLOW_HANG,
+    HANGING,
     INSIDE_HANGING_TRANSACTION,
     Outlook,
     list_outlooks,
@@ -43,12 +44,14 @@ from pipeline.detect.hangs.open_transactions import (
 )
 from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import PartitionKey
 from pipeline.model.premises import Premise
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_count, format_span, plural
+from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.silver.facts import Facts
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import Effect
@@ -233,6 +236,17 @@ def _find_open_until(facts: Facts, outlook: Outlook) -> int:
     return until_ms
 
 
+def _may_have_ended(facts: Facts, txn: PartitionTxnRow) -> bool:
+    """Whether a transaction that no coordinator holds open may have its marker in a lost end of the log.
+
+    The replay has already said so of those that would otherwise hang.
+    """
+    replica = facts.replica_by_id[txn.replica_id]
+    log = facts.coverage.partitions[replica.copy, replica.topic, replica.partition]
+    is_unlisted = txn.judgement not in (*HANGING, TxnJudgement.OPEN)
+    return is_unlisted and log.is_end_lost and txn.first_offset not in log.open_at_stop
+
+
 def _describe_pin(
     facts: Facts,
     outlook: Outlook,
@@ -246,6 +260,8 @@ def _describe_pin(
     txn = outlook.txn
     replica = facts.replica_by_id[txn.replica_id]
     severity, assumes = rate_open_transaction(txn.judgement, txn.reason_code)
+    if _may_have_ended(facts, txn):
+        assumes = (*assumes, Assumption.NO_UNREAD_MARKER)
     since_ms = txn.after_ms if txn.first_append_ms is None else txn.first_append_ms
     until_ms = _find_open_until(facts, outlook)
     title, holder = introduce_pin(txn, lso, replica.log_end_offset)

@@ -35,6 +35,7 @@ from tests.support.texts import NamesNumbers, has_facts, has_parts
 OPEN = {"is_open": True, "marker_offset": None, "marker_type": None, "judgement": "open"}
 IN_FLIGHT = OPEN | {"judgement": "in_flight"}
 HANG = OPEN | {"judgement": "not_in_transaction"}
+BROKEN = OPEN | {"judgement": "unaccounted", "reason_code": "broken_log"}
 ONGOING = {"is_ended": False, "outcome": None}
 
 
@@ -88,6 +89,8 @@ def _write(root: Path, changes: dict[str, Row], *other_ids: str) -> str:
         ("", {"partition_txn": IN_FLIGHT, "replica": {"high_watermark": 3}}, "UNKNOWN", "open:marker_unreadable"),
         ("", {"partition_txn": IN_FLIGHT, "replica": {"is_damaged": True}}, "UNKNOWN", "open:marker_unreadable"),
         ("", {"partition_txn": HANG, "replica": {"is_damaged": True}}, "BLOCKED", "open:marker_unreadable"),
+        ("@0", {"partition_txn": IN_FLIGHT, "replica": {"high_watermark": 3}}, "UNKNOWN", "marker_not_read"),
+        ("@0", {"partition_txn": BROKEN}, "UNKNOWN", "marker_not_read"),
         ("@0", {"batch": {"records_count": 0}}, "REMOVED", "compacted"),
         ("@0", {"batch": {"last_offset": 1}}, "COMMITTED", "readable_if_kept"),
         ("@0", {"partition_txn": {"marker_type": None}}, "UNKNOWN", "exact"),
@@ -125,6 +128,16 @@ def test_an_answer_claims_only_what_the_copy_shows(
     )
     assert result.facts[0].label == label
     assert code in list_codes(result)
+
+
+@pytest.mark.parametrize(("high_watermark", "label"), [(2, "OPEN"), (3, "UNKNOWN")])
+def test_a_producer_is_not_called_open_if_its_marker_may_be_cut_off(
+    tmp_path, high_watermark, label
+):
+    changes = {"partition_txn": IN_FLIGHT, "replica": {"high_watermark": high_watermark}}
+    copies = open_copies(RunTables(_write(tmp_path, changes), RUN_ID), summary(), [])
+    owner = stored_output.tables()["partition_history"][0]["transactional_id"]
+    assert ask(copies, owner).facts[0].label == label
 
 
 def test_compacted_offsets_are_clear_and_name_what_was_not_checked(tmp_path: Path) -> None:

@@ -133,6 +133,17 @@ def _find_pin(transaction=(), config=None, **log):
     return finding
 
 
+@pytest.mark.parametrize(("missing", "certainty"), [(0, "proven"), (1, "consistent_with")])
+def test_a_log_that_ends_below_its_high_watermark_proves_no_wait(tmp_path, missing, certainty):
+    """The copy lacks the coordinator's log, so nothing else shows whether the transaction has ended."""
+    logs = Small()
+    logs.write(0)
+    log = logs.write_one_broker(tmp_path)
+    log.finish(clean=True, high_watermarks={("orders", 0): 1 + missing})
+    findings = harness.find_with(lso_pinned.CODE, tmp_path)
+    assert [(row["severity"], row["certainty"]) for row in findings] == [("info", certainty)]
+
+
 @shared_fixture
 def pins_after_delete_records(log_start):
     finding = _find_pin(listed_start_offset=log_start, cleaner_offset=4)

@@ -37,7 +37,6 @@ from pipeline.answers.producers.transactions import (
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.model.advice import CONSOLE_CONSUMER, Step, format_option, make_command
 from pipeline.model.text import format_count
-from pipeline.replay.markers.reasons import Reason
 from pipeline.report.words import Row, name_partition
 from schemas import bronze, silver
 from schemas.codes import INTERNAL_TOPICS, ControlType
@@ -331,7 +330,7 @@ def _describe_transactional(
     partition_txn = find_partition_txn(copy, batch)
     if (
         partition_txn is None
-        or partition_txn["reason_code"] == Reason.BROKEN_LOG
+        or (partition_txn["is_open"] and may_have_unread_marker(copy, partition_txn))
         or _count_missing(
             copy,
             replica,

@@ -45,6 +45,7 @@ from pipeline.answers.producers.transactions import (
     describe_unfinished,
     format_at,
     name_offsets,
+    name_open,
     name_owner,
 )
 from pipeline.answers.texts.absent_names import is_whole
@@ -192,7 +193,7 @@ def answer_epoch(copy: CopyTables, writer: Writer) -> Iterator[Part]:
     open_rows = _select_open_records(copy, only)
     for row in open_rows[:MAX_NAMED]:
         text = f"The records of {writer} in {name_offsets(row)} belong to"
-        yield Fact(Word.OPEN, f"{text} {describe_open(copy, row)}")
+        yield Fact(name_open(copy, row), f"{text} {describe_open(copy, row)}")
     yield from advise_on_open(copy, open_rows)
 
     outcomes = copy.count_values(silver.TRANSACTION, "outcome", **only)
@@ -279,7 +280,7 @@ def _describe_write(copy: CopyTables, row: Row, *, is_in_list: bool) -> Iterator
     """Describes one row of `silver.partition_txn`. In a list, its causes are shortened to fit into its line."""
     text = f"Producer {row['producer_id']} wrote {name_offsets(row)} with epoch {row['max_epoch']}"
     if row["is_open"]:
-        yield Fact(Word.OPEN, f"{text} in {describe_open(copy, row)}")
+        yield Fact(name_open(copy, row), f"{text} in {describe_open(copy, row)}")
     elif row["is_transactional"]:
         end = summarise_end(copy, row) if is_in_list else describe_end(row)
         yield Fact(name_outcome(row, "marker_type"), f"{text}. That transaction was {end}")
@@ -332,7 +333,7 @@ def _describe_open_records(copy: CopyTables, id_column: str, ids: Collection[Any
     text = f"The records in {name_offsets(first)} belong to {describe_open(copy, first)}"
     if others:
         text += f" Records are also open in {join_some([name_offsets(row) for row in others])}."
-    return [Fact(Word.OPEN, text), *advise_on_open(copy, rows)]
+    return [Fact(name_open(copy, first), text), *advise_on_open(copy, rows)]
 
 
 def _describe_open_at_coordinator(

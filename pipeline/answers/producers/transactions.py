@@ -151,6 +151,11 @@ def may_have_unread_marker(copy: CopyTables, row: Row) -> bool:
     return row["judgement"] not in (*HANGING, TxnJudgement.OPEN) and _is_log_broken(copy, row)
 
 
+def name_open(copy: CopyTables, row: Row) -> Word:
+    """Returns the first word for records whose marker is not in the copy."""
+    return Word.UNKNOWN if may_have_unread_marker(copy, row) else Word.OPEN
+
+
 def _is_log_broken(copy: CopyTables, row: Row) -> bool:
     replica = copy.partitions[row["topic"], row["partition"]]
     return replica["is_damaged"] or lacks_end(replica) or row["reason_code"] == Reason.BROKEN_LOG
