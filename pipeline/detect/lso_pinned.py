@@ -244,7 +244,7 @@ def _may_have_ended(facts: Facts, txn: PartitionTxnRow) -> bool:
     replica = facts.replica_by_id[txn.replica_id]
     log = facts.coverage.partitions[replica.copy, replica.topic, replica.partition]
     is_unlisted = txn.judgement not in (*HANGING, TxnJudgement.OPEN)
-    return is_unlisted and log.is_end_lost and txn.first_offset not in log.open_at_stop
+    return is_unlisted and log.may_have_lost_marker(txn.first_offset)
 
 
 def _describe_pin(

@@ -4,7 +4,7 @@ Promise: No promise is broken. The audit reports the marker so that nobody mista
 
 Rule: A partition has an ABORT marker. The coordinator's log is complete for that time, but it has no transaction for
 the marker. A marker that ends no records and equals an earlier one is a repeat, and so `marker_audit/duplicate`.
-The finding is not proven if only its time shows that, and the order of the producer's markers would allow a decision.
+If a wrong clock could make a coordinator's own ABORT look like an operator's, the finding is unproven.
 
 Normal: Operators write such a marker to end a hanging transaction.
 

@@ -166,10 +166,7 @@ class Finding:
 
     def is_of(self, *classes: ClassName) -> bool:
         """Whether it has one of these classes. Inside its detector it has no code yet, and the name alone decides."""
-        for entry in classes:  # noqa: SIM110 - an incident asks millions of times, and `any` is slower
-            if self.label == entry.name and self.code in ("", entry.code):
-                return True
-        return False
+        return any(self.label == entry.name and self.code in ("", entry.code) for entry in classes)
 
     def apply_assumptions(self, highest: str, usual_refutation: str) -> Finding:
         """Returns the finding with the certainty and the `refuted_by` that follow from its open assumptions.

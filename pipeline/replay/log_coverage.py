@@ -197,6 +197,10 @@ class PartitionCoverage(NamedTuple):
             bool(self.stamps) and self.is_current and not (self.is_end_lost or self.may_end_early)
         )
 
+    def may_have_lost_marker(self, first_offset: int | None) -> bool:
+        """Whether the marker of an open transaction may be in a damaged or missing end of the log."""
+        return self.is_end_lost and first_offset not in self.open_at_stop
+
     def has_clock_reached(self, time_ms: int) -> bool:
         """Takes a time of another machine, and says whether the logs of its broker go on until about then."""
         own_ms = NEVER if self.is_one_instant else self.read_until_ms

@@ -108,6 +108,15 @@ def test_an_abort_that_replaces_a_lost_one_shows_no_wrong_clock(story, alignment
     assert list_alignments(judge_stopped(txns, expected))[-1] == alignment
 
 
+@pytest.mark.parametrize("story", ["CA", "CCCCCCA"])
+@pytest.mark.parametrize(("has_one_clock", "reason"), [(False, "only_by_time"), (True, None)])
+def test_a_clock_that_jumps_before_an_abort_proves_no_operator(story, has_one_clock, reason):
+    txns, expected = tell(story)
+    txns[-1]["marker_ms"] += 1_200_000
+    columns = judge_stopped(txns, expected, has_one_clock=has_one_clock).txn_columns
+    assert (columns["alignment"][-1], columns["reason_code"][-1]) == ("manual_abort", reason)
+
+
 def test_a_single_broker_has_no_other_clock():
     txns, expected = tell("A", ahead_ms=200_000)
     assert list_alignments(judge_stopped(txns, expected, has_one_clock=True)) == ["manual_abort"]

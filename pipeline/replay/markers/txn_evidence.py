@@ -253,7 +253,7 @@ class TxnEvidence(NamedTuple):
 
     def may_end_in_lost_part(self) -> bool:
         """Whether its marker may be in a damaged or missing end of the log. An operator can write one at any time."""
-        return self.partition.is_end_lost and self.first_offset not in self.partition.open_at_stop
+        return self.partition.may_have_lost_marker(self.first_offset)
 
     def may_be_from_former_leader(self) -> bool:
         """Whether the partition or the coordinator's log was fetched from a broker that may have been replaced."""

@@ -216,7 +216,9 @@ class _TxnJudge:
         is_named = np.append(partition.alignment.names_marker, False)[self._matches]
         refuted = np.flatnonzero(partition.is_refuted & ~is_named)
         by_hand = refuted[self._alignments[refuted] == MarkerAlignment.MANUAL_ABORT]
-        self._alignments[by_hand[self._has_further_doubt(by_hand)]] = MarkerAlignment.OTHER_CLOCK
+        if len(by_hand):
+            doubted = by_hand[self._has_further_doubt(by_hand)]
+            self._alignments[doubted] = MarkerAlignment.OTHER_CLOCK
         self._unproven_markers = refuted[is_one_of(self._alignments[refuted], _AGAINST_DECISION)]
 
     def judge(self, transactional_ids: NDArray[np.object_]) -> tuple[Columns, Longs]:
@@ -241,6 +243,8 @@ class _TxnJudge:
             described = self.describe_txn(txn, marker_of[txn])
             judgements[txn] = judge_with_visit(described, txns.producer_id[txn])
             listed_start_ms[txn] = find_listed_start(described, txns.producer_id[txn]) or NONE
+        for txn in partition.txn_of_marker[self._find_late_aborts()].tolist():
+            judgements[txn] = judgements.get(txn, Judgement()).with_reason(Reason.ONLY_BY_TIME)
         for foreign in self._foreign_markers:
             txn = int(partition.txn_of_marker[foreign.marker])
             judgements[txn] = judgements.get(txn, Judgement()).with_reason(foreign.reason)
@@ -263,11 +267,18 @@ class _TxnJudge:
             "clock_ahead_ms": take_or_none(self._measure_clocks(), marker_of),
         }, matches
 
-    def _has_further_doubt(self, aborts: Longs) -> Mask:
-        """Takes ABORT markers that only their time calls an operator's, and says whether more than that is odd.
+    def _find_late_aborts(self) -> Longs:
+        """Returns the ABORT markers that seem to replace a lost one. A clock that has jumped would look the same."""
+        first = np.flatnonzero(self._partition.alignment.is_first)
+        if self._partition.coverage.has_one_clock:
+            return first[:0]
+        return np.asarray(first[self._alignments[first] == MarkerAlignment.MANUAL_ABORT])
 
-        If nothing is, each decision has its marker, and the records are aborted under either reading. That is what
-        an operator's abort of a late write looks like, so it is no reason to distrust the clocks.
+    def _has_further_doubt(self, aborts: Longs) -> Mask:
+        """Takes ABORT markers that seem to be an operator's, and says whether anything else suggests a wrong clock.
+
+        Without such a sign, each decision has its marker, and the records are aborted whoever wrote this one. An
+        operator's abort of a late write looks like that, so it is no reason to distrust the clocks.
         """
         partition = self._partition
         lacks_marker = (partition.statuses == MarkerStatus.MISSING) | partition.signs.astype(bool)
