@@ -24,7 +24,7 @@ from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import PartitionKey
 from pipeline.repair.sources import AuditedLog, ReadLog, open_readers
-from pipeline.replay.columns import Mask
+from pipeline.replay.columns import Longs, Mask
 from pipeline.replay.leader_epochs import EpochSpan, find_divergence
 from pipeline.replay.next_marker import UNKNOWN, BatchHeaders, OutcomeTracker
 from pipeline.report.range_text import format_place
@@ -57,22 +57,31 @@ _PIECE_BYTES = 1 << 20
 
 
 class LogShare(NamedTuple):
-    """A finding with its sorted ranges of one partition, and the leader epochs that the run saw there."""
+    """A finding with its sorted ranges of one partition, and what the run saw there.
+
+    Attributes:
+        compacted_below: The offset below which compaction can explain a gap. A later gap may have held a marker.
+    """
 
     finding: Finding
     read_log: ReadLog
     epochs: Sequence[EpochSpan] = ()
+    compacted_below: int = 0
 
 
 def plan_shares(
     tables: RunTables, finding: Finding, source: Config, cluster_id: str
 ) -> list[LogShare]:
     """Finds the partitions of a finding's ranges in the inputs or the cluster of `source`."""
-    columns = (*AuditedLog._fields, "read_until_ms")
+    columns = (*AuditedLog._fields, "read_until_ms", "history_start_offset", "is_damaged")
     rows = tables.read(silver.REPLICA, columns, {"is_replayed": [True]}).to_pylist()
     rows.sort(key=lambda row: row["read_until_ms"] or 0)
     replayed = (AuditedLog._make(map(row.get, AuditedLog._fields)) for row in rows)
     newest = {(log.topic, log.partition): log for log in replayed}
+    compacted_below = {
+        (row["topic"], row["partition"]): 0 if row["is_damaged"] else row["history_start_offset"]
+        for row in rows
+    }
     ranges = group_rows(finding.ranges, attrgetter("topic", "partition"))
     logs = [newest.get(key) or AuditedLog(*key) for key in ranges]
     readers = open_readers(source, cluster_id, logs)
@@ -87,6 +96,7 @@ def plan_shares(
             replace(finding, ranges=of_log),
             reader,
             epochs.get(PartitionKey(log.copy, log.topic, log.partition), ()),
+            compacted_below.get((log.topic, log.partition), 0),
         )
         for log, of_log, reader in zip(logs, ranges.values(), readers, strict=True)
     ]
@@ -123,10 +133,16 @@ def _group_nearby(ranges: Sequence[AffectedRange]) -> list[list[AffectedRange]]:
 
 
 class _Piece(NamedTuple):
-    """Some batches of a log. `touched` has the ranges of each new batch that lies in any, by its index."""
+    """Some batches of a log.
+
+    Attributes:
+        gap_offsets: The last offset of each gap before a new batch.
+        touched: The ranges of each new batch that lies in any, by its index.
+    """
 
     chunk: Chunk
     is_new: Mask
+    gap_offsets: Longs
     touched: dict[int, Sequence[AffectedRange]]
     is_past_ranges: bool
 
@@ -142,10 +158,14 @@ def _walk(read_log: ReadLog, ranges: Sequence[AffectedRange]) -> Iterator[_Piece
         lows = np.searchsorted(lasts, chunk.arrays.base_offset)
         highs = np.searchsorted(firsts, chunk.arrays.last_offset, side="right")
         is_new = chunk.arrays.last_offset >= offset
+        starts = chunk.arrays.base_offset[is_new]
+        expected = np.append(offset, chunk.arrays.last_offset[is_new] + 1)[:-1]
+        gap_offsets = starts[starts > expected] - 1
         offset = int(chunk.arrays.last_offset.max(initial=offset - 1)) + 1
         indexes = np.flatnonzero(is_new & (lows < highs)).tolist()
         touched = {index: ranges[lows[index] : highs[index]] for index in indexes}
-        yield _Piece(chunk, is_new, touched, is_past_ranges=offset > ranges[-1].last_offset)
+        is_past_ranges = offset > ranges[-1].last_offset
+        yield _Piece(chunk, is_new, gap_offsets, touched, is_past_ranges)
 
 
 def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
@@ -162,7 +182,7 @@ def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
                     (part,) = span.cut(batch.base_offset, batch.last_offset + 1)
                     present[span] += part.offset_count
         if share.finding.depends_on_outcome(ranges[0]):
-            yield from _list_aborted(tracker, piece, name)
+            yield from _list_aborted(tracker, piece, name, share.compacted_below)
         if piece.is_past_ranges and not len(tracker.open_batches.base_offset):
             break
     for span in ranges:
@@ -178,10 +198,20 @@ def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
         )
 
 
-def _list_aborted(tracker: OutcomeTracker, piece: _Piece, partition_name: str) -> list[int]:
+def _list_aborted(
+    tracker: OutcomeTracker, piece: _Piece, partition_name: str, compacted_below: int
+) -> list[int]:
     is_wanted = piece.is_new & piece.chunk.arrays.is_control
     is_wanted[list(piece.touched)] = True
-    data, outcomes, _ = tracker.add(BatchHeaders.from_arrays(piece.chunk.arrays).select(is_wanted))
+    headers = BatchHeaders.from_arrays(piece.chunk.arrays).select(is_wanted)
+    data, outcomes, ended_at = tracker.add(headers)
+    gaps = piece.gap_offsets[piece.gap_offsets >= compacted_below]
+    spans_gap = gaps.searchsorted(data.base_offset) < gaps.searchsorted(ended_at)
+    if len(doubted := data.base_offset[spans_gap]):
+        raise AuditError(
+            f"{partition_name} has missing or unreadable offsets after offset {doubted[0]}, and the marker of that "
+            "transaction may be among them. Pass an earlier copy, or another replica."
+        )
     if len(undecided := data.base_offset[outcomes == UNKNOWN]):
         raise AuditError(
             f"the cleaner has emptied the marker of the transaction at offset {undecided[0]} of {partition_name}, so "

@@ -31,14 +31,14 @@ def copy(tmp_path):
     return [str(log.finish())]
 
 
-def read(copy, *offsets, effect=Effect.LOST, group_id="g", is_readable=True, epochs=()):
+def read(copy, *offsets, effect=Effect.LOST, group_id="g", is_readable=True, **seen):
     (read_log,) = open_copy(copy, UNKNOWN_CLUSTER, [AuditedLog("orders", 0)])
     ranges = [
         AffectedRange("orders", 0, *pair, effect, None, False, is_readable) for pair in offsets
     ]
     finding = replace(make_finding(), group_id=group_id, producer_id=1, ranges=ranges)
     return [
-        row for rows in read_share(LogShare(finding, read_log, epochs)) for row in rows.to_pylist()
+        row for rows in read_share(LogShare(finding, read_log, **seen)) for row in rows.to_pylist()
     ]
 
 
@@ -91,3 +91,20 @@ def test_an_emptied_marker_does_not_leave_the_outcome_to_a_later_one(tmp_path, l
     log.segment("orders", 0, [write(0, 1), emptied, marker(3, later_outcome)])
     with pytest.raises(AuditError, match="offset 0 of orders-0"):
         read([str(log.finish())], (0, 1))
+
+
+@pytest.mark.parametrize("segment_count", [1, 2])
+def test_a_marker_in_a_gap_does_not_leave_the_outcome_to_a_later_one(tmp_path, segment_count):
+    damaged = marker(2, ABORT)[:-1] + b"\xff"
+    later = [write(3, 1), marker(5, COMMIT)]
+    log = LogDir(tmp_path)
+    if segment_count == 1:
+        log.segment("orders", 0, [write(0, 1), damaged, *later])
+    else:
+        log.segment("orders", 0, [write(0, 1)])
+        log.segment("orders", 0, later)
+    copy = [str(log.finish())]
+    with pytest.raises(AuditError, match="after offset 0"):
+        read(copy, (0, 1))
+    assert [row["offset"] for row in read(copy, (3, 4))] == [3, 4]
+    assert [row["offset"] for row in read(copy, (0, 1), compacted_below=3)] == [0, 1]

@@ -174,3 +174,52 @@ def test_a_table_is_asked_as_it_is_now(ask, spark):
         assert list_results(ask("ORD-1"))[0] == "UNKNOWN"
     finally:
         rows.createOrReplaceTempView("traced_lake")
+
+
+@pytest.fixture(scope="module")
+def broken_shop(spark, tmp_path_factory):
+    """One partition has lost its last marker. In the other, an ABORT marker is damaged, and a COMMIT follows it."""
+    root = tmp_path_factory.mktemp("broken-shop")
+    broker = Broker(random.Random(0))
+    cut, damaged = ORDERS, ("orders", 1)
+    checkout = Producer(broker, "checkout")
+    checkout.transact({damaged: make_orders(["ORD-damaged"])}, outcome=ABORT)
+    checkout.transact({damaged: make_orders(["ORD-after"]), cut: make_orders(["ORD-before"])})
+    checkout.transact({cut: make_orders(["ORD-cut"])})
+    billed = {INVOICES: [Rec(order, b"x") for order in (b"ORD-after", b"ORD-before")]}
+    Producer(broker, "billing").transact(billed, "billing", {cut: 2, damaged: 4})
+    marker = broker.logs[damaged][1]
+    broker.logs[damaged][1] = marker._replace(content=marker.content[:-1] + b"\xff")
+    broker.write(root / "whole")
+    (segment,) = broker.write(root / "logs").rglob("orders-0/*.log")
+    segment.write_bytes(segment.read_bytes().removesuffix(broker.logs[cut][-1].content))
+    billing = {
+        "group": "billing",
+        "outputs": "invoices",
+        "by": {"input": "value.id", "output": "key"},
+        "outputs_per_input": 1,
+    }
+    run_audit(spark, root / "logs", root / "output", applications=[billing])
+    return root
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("order", "source", "is_committed"),
+    [
+        ("ORD-cut", "logs", False),
+        ("ORD-damaged", "logs", False),
+        ("ORD-before", "logs", True),
+        ("ORD-after", "logs", True),
+        ("ORD-cut", "whole", True),
+    ],
+)
+def test_an_outcome_is_unknown_if_its_marker_may_be_unread(
+    broken_shop, capsys, order, source, is_committed
+):
+    capsys.readouterr()
+    places = ["--output", str(broken_shop / "output"), "--input", str(broken_shop / source)]
+    assert cli.run(["trace", order, *places]) == 0
+    printed = capsys.readouterr()
+    assert ("was committed" in " ".join(printed.out.partition("Topic")[2].split())) == is_committed
+    assert is_committed or list_results(printed)[-1] == "UNKNOWN"

@@ -331,12 +331,7 @@ def _describe_transactional(
     if (
         partition_txn is None
         or (partition_txn["is_open"] and may_have_unread_marker(copy, partition_txn))
-        or _count_missing(
-            copy,
-            replica,
-            batch["last_offset"] + 1,
-            partition_txn["marker_offset"] or replica["log_end_offset"],
-        )
+        or has_gap_before_marker(copy, replica, batch, partition_txn)
     ):
         text = (
             f"{place} was written in a transaction of producer {batch['producer_id']}. A later part of the log is "
@@ -375,6 +370,12 @@ def _describe_transactional(
     yield from describe_inputs(copy, partition_txn)
     if marker_type == ControlType.COMMIT:
         yield from describe_consumers(copy, replica, offset)
+
+
+def has_gap_before_marker(copy: CopyTables, replica: Row, batch: Row, partition_txn: Row) -> bool:
+    """Whether offsets were not read between a batch and its producer's next marker, or the end of the log."""
+    end = partition_txn["marker_offset"] or replica["log_end_offset"]
+    return _count_missing(copy, replica, batch["last_offset"] + 1, end) > 0
 
 
 def _count_missing(copy: CopyTables, replica: Row, start: int, end: int) -> int:

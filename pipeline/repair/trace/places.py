@@ -91,7 +91,7 @@ def _describe_end(copy: CopyTables, record: FoundRecord) -> str:
     if record.outcome == OPEN:
         return "Its transaction is still open."
     if record.outcome not in OUTCOMES:
-        return "The log no longer shows how its transaction ended."
+        return "It is not known how its transaction ended, because its marker may be missing or unreadable."
     batch = find_batch(copy, copy.partitions[record.topic, record.partition], record.offset)
     txn = batch and find_partition_txn(copy, batch)
     if txn and txn["marker_type"] == record.outcome:
@@ -137,4 +137,5 @@ def describe_uncommitted(records: Sequence[FoundRecord]) -> Fact:
     if all(record.outcome == ControlType.ABORT for record in records):
         text = f"It is only in aborted transactions, at {places}. read_committed consumers never get it."
         return Fact(Word.ABORTED, text)
-    return Fact(Word.UNKNOWN, f"The log no longer shows whether {places} was committed.")
+    text = f"It is not known whether {places} was committed, because a marker may be missing or unreadable."
+    return Fact(Word.UNKNOWN, text)

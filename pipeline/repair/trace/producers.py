@@ -15,7 +15,7 @@ from pipeline.repair.sends import read_instance
 from pipeline.repair.trace.logs import FoundRecord, select_committed
 from pipeline.repair.trace.places import describe_uncommitted, has_gaps
 from pipeline.repair.trace.search import Send, Sightings, SourceRows, Sources
-from pipeline.replay.next_marker import OPEN
+from pipeline.replay.next_marker import OPEN, UNKNOWN
 from pipeline.report.words import MAX_NAMED, Row, join_some
 from pipeline.settings.applications import DeclaredApplication
 from schemas.gold import Effect
@@ -68,7 +68,7 @@ def judge_producer(
             yield from faults
         elif outcomes or not _has_other_sender(sources, sightings, entry):
             yield _judge_present(entry, source, committed)
-    elif any(record.outcome == OPEN for record in records):
+    elif any(record.outcome in (OPEN, UNKNOWN) for record in records):
         yield describe_uncommitted(records)
     elif SendOutcome.ACKNOWLEDGED in outcomes:
         yield _judge_missing(sources, sightings, entry, findings)

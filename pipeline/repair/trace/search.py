@@ -29,6 +29,7 @@ from pipeline.repair.trace.logs import (
     SearchedLog,
     search_logs,
 )
+from pipeline.repair.trace.unread_markers import doubt_outcomes
 from pipeline.settings.applications import DeclaredApplication, EventId, read_stored_application
 from pipeline.settings.config import Config
 from pipeline.silver.record_reader import make_hash_key
@@ -173,6 +174,7 @@ def search(spark: SparkSession, sources: Sources, wanted: EventKey) -> Sightings
                 f"more than {MAX_COPIES:,} records of {log.topic}-{log.partition} have this id, so it does not "
                 "identify one event. Set by to a unique id."
             )
+    logs = [doubt_outcomes(sources.copy, log) for log in logs]
     found = Sightings(wanted, logs, {}, {key: rows.result() for key, rows in sends.items()})
     return found._replace(tables=dict(_search_tables(spark, sources, found)))
 
