@@ -60,6 +60,7 @@ from pipeline.replay.version_bounds import Version
 from pipeline.settings.sections import Health
 from pipeline.silver.broker_versions import find_present
 from pipeline.silver.facts import Facts
+from pipeline.silver.ledger_logs import describe_logs
 from pipeline.silver.times import ONE_CLOCK_LATENCY_MS, UNTIL_PREPARE_MS
 from pipeline.silver.totals import TRANSACTION_TOTALS, TransactionTotals
 from pipeline.wire.batch import CONTROL_ABORT
@@ -232,12 +233,17 @@ _SLOW = Query(
 
 
 class _Hidden(NamedTuple):
-    """What the timed-out transactions of one id wrote to one partition."""
+    """What the timed-out transactions of one id wrote to one partition.
+
+    Attributes:
+        is_doubtful: A later part of the log is lost, and may have held another marker for these records.
+    """
 
     copy: int
     transactional_id: str
     topic: str
     partition: int
+    is_doubtful: bool
     record_count: int
     first_offset: int
     last_offset: int
@@ -245,17 +251,19 @@ class _Hidden(NamedTuple):
 
 _HIDDEN = Query(
     _Hidden,
-    f"""SELECT txn.copy, txn.transactional_id, topic, partition, sum(record_count) AS record_count,
+    f"""SELECT txn.copy, txn.transactional_id, topic, partition,
+        (first_offset < unbroken_offset) IS TRUE AS is_doubtful, sum(record_count) AS record_count,
         min(first_offset) AS first_offset, max(last_offset) AS last_offset
     FROM (SELECT * FROM {{transaction}} LEFT SEMI JOIN {{ids}} USING (copy, transactional_id)) AS txn
     JOIN {{partition_txn}} AS data
         ON data.copy = txn.copy AND data.coordinator_partition = txn.coordinator_partition
         AND transaction_offset = first_step_offset
+    LEFT JOIN {{broken_logs}} USING (replica_id)
     WHERE cause = 'timeout' AND marker_type = {CONTROL_ABORT:d} AND record_count > 0
         AND topic NOT IN {format_list(sorted(INTERNAL_TOPICS))}
     GROUP BY ALL""",
     needs=("ids", "partition_txn"),
-    inputs=IDS,
+    inputs={**IDS, "broken_logs": "replica_id bigint, unbroken_offset bigint"},
 )
 
 
@@ -298,7 +306,13 @@ def find(facts: Facts) -> Iterator[Finding]:
     )
     slow_ids = sorted(rows)
     timed_out = [get_id(slow) for slow in slow_ids if slow.label == TIMED_OUT.name]
-    hidden = group_rows(sorted(facts.select(_HIDDEN, ids=timed_out)), get_id)
+    broken_logs = [
+        (log.replica_id, log.unbroken_offset)
+        for log in describe_logs(facts).values()
+        if log.lacks_records
+    ]
+    parts = facts.select(_HIDDEN, ids=timed_out, broken_logs=broken_logs)
+    hidden = group_rows(sorted(parts), get_id)
     left_behind = (
         select_left_behind(facts) if any(slow.slowest.is_open for slow in slow_ids) else {}
     )
@@ -408,7 +422,7 @@ def _describe_slow(
 
 
 def _describe_timed_out(
-    slow: _Slow, subject: str, hidden: list[_Hidden], application: IdentifiedApplication
+    slow: _Slow, subject: str, parts: list[_Hidden], application: IdentifiedApplication
 ) -> Finding:
     was, its, them = (
         ("was", "its", "it") if slow.transaction_count == 1 else ("were", "their", "them")
@@ -418,6 +432,8 @@ def _describe_timed_out(
     title = f"{subject}{of_application} {was} aborted at {its} timeout"
     timeouts = " or ".join(map(format_span, slow.timeouts_ms[-2:]))
     fault = f"{was} aborted by the coordinator at {its} timeout of {timeouts}. "
+    hidden = [part for part in parts if not part.is_doubtful]
+    broken = [f"{part.topic}-{part.partition}" for part in parts if part.is_doubtful]
     named = sorted(hidden, key=lambda part: -part.record_count)[:_NAMED_PARTITIONS]
     if hidden:
         count = sum(part.record_count for part in hidden)
@@ -435,8 +451,13 @@ def _describe_timed_out(
         fault += f"read_committed consumers will never see {format_count(count, 'record')} of {them}: {ranges}."
         if application.framework is Framework.FLINK:
             fault += " If a Flink job was restored later from a checkpoint that includes them, they are lost."
-    else:
+    elif not broken:
         fault += "The copy holds none of the records."
+    if broken:
+        fault = (
+            f"{fault.rstrip()} The copy does not show which records before a damaged or missing part of "
+            f"{', '.join(broken[:_NAMED_PARTITIONS])} were aborted with {them}."
+        )
     places = (
         Place(part.topic, part.partition, part.first_offset, "first hidden record")
         for part in named

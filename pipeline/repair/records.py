@@ -23,15 +23,14 @@ from pipeline.model.errors import AuditError
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import PartitionKey
-from pipeline.repair.sources import AuditedLog, ReadLog, open_readers
-from pipeline.replay.columns import Longs, Mask
+from pipeline.repair.gaps import LogPiece, read_pieces
+from pipeline.repair.sources import AuditedLog, OpenedLog, open_readers
 from pipeline.replay.leader_epochs import EpochSpan, find_divergence
 from pipeline.replay.next_marker import UNKNOWN, BatchHeaders, OutcomeTracker
 from pipeline.report.range_text import format_place
 from pipeline.run.nights.earlier_logs import read_stored_logs
 from pipeline.settings.config import Config
 from pipeline.storage.tables.run_tables import RunTables
-from pipeline.wire.arrays import Chunk
 from pipeline.wire.batch import CONTROL_ABORT, Batch
 from pipeline.wire.record import decode_record_headers, decode_records
 from schemas import silver
@@ -57,31 +56,22 @@ _PIECE_BYTES = 1 << 20
 
 
 class LogShare(NamedTuple):
-    """A finding with its sorted ranges of one partition, and what the run saw there.
-
-    Attributes:
-        compacted_below: The offset below which compaction can explain a gap. A later gap may have held a marker.
-    """
+    """A finding with its sorted ranges of one partition, and the leader epochs that the run saw there."""
 
     finding: Finding
-    read_log: ReadLog
+    log: OpenedLog
     epochs: Sequence[EpochSpan] = ()
-    compacted_below: int = 0
 
 
 def plan_shares(
     tables: RunTables, finding: Finding, source: Config, cluster_id: str
 ) -> list[LogShare]:
     """Finds the partitions of a finding's ranges in the inputs or the cluster of `source`."""
-    columns = (*AuditedLog._fields, "read_until_ms", "history_start_offset", "is_damaged")
+    columns = (*AuditedLog._fields, "read_until_ms")
     rows = tables.read(silver.REPLICA, columns, {"is_replayed": [True]}).to_pylist()
     rows.sort(key=lambda row: row["read_until_ms"] or 0)
     replayed = (AuditedLog._make(map(row.get, AuditedLog._fields)) for row in rows)
     newest = {(log.topic, log.partition): log for log in replayed}
-    compacted_below = {
-        (row["topic"], row["partition"]): 0 if row["is_damaged"] else row["history_start_offset"]
-        for row in rows
-    }
     ranges = group_rows(finding.ranges, attrgetter("topic", "partition"))
     logs = [newest.get(key) or AuditedLog(*key) for key in ranges]
     readers = open_readers(source, cluster_id, logs)
@@ -96,7 +86,6 @@ def plan_shares(
             replace(finding, ranges=of_log),
             reader,
             epochs.get(PartitionKey(log.copy, log.topic, log.partition), ()),
-            compacted_below.get((log.topic, log.partition), 0),
         )
         for log, of_log, reader in zip(logs, ranges.values(), readers, strict=True)
     ]
@@ -132,40 +121,20 @@ def _group_nearby(ranges: Sequence[AffectedRange]) -> list[list[AffectedRange]]:
     return stretches
 
 
-class _Piece(NamedTuple):
-    """Some batches of a log.
-
-    Attributes:
-        gap_offsets: The last offset of each gap before a new batch.
-        touched: The ranges of each new batch that lies in any, by its index.
-    """
-
-    chunk: Chunk
-    is_new: Mask
-    gap_offsets: Longs
-    touched: dict[int, Sequence[AffectedRange]]
-    is_past_ranges: bool
-
-    def get_batch(self, index: int) -> Batch:
-        return Batch._make(column[index].item() for column in self.chunk.arrays)
-
-
-def _walk(read_log: ReadLog, ranges: Sequence[AffectedRange]) -> Iterator[_Piece]:
-    """Reads from the first range to the end of the log. Each batch is new in only one piece."""
-    offset = ranges[0].first_offset
+def _walk(
+    log: OpenedLog, ranges: Sequence[AffectedRange]
+) -> Iterator[tuple[LogPiece, dict[int, Sequence[AffectedRange]]]]:
+    """Reads from the first range on. Each piece comes with the ranges of its new batches, by their index."""
     firsts, lasts = np.array([(span.first_offset, span.last_offset) for span in ranges]).T
-    for chunk in read_log(offset):
-        lows = np.searchsorted(lasts, chunk.arrays.base_offset)
-        highs = np.searchsorted(firsts, chunk.arrays.last_offset, side="right")
-        is_new = chunk.arrays.last_offset >= offset
-        starts = chunk.arrays.base_offset[is_new]
-        expected = np.append(offset, chunk.arrays.last_offset[is_new] + 1)[:-1]
-        gap_offsets = starts[starts > expected] - 1
-        offset = int(chunk.arrays.last_offset.max(initial=offset - 1)) + 1
-        indexes = np.flatnonzero(is_new & (lows < highs)).tolist()
-        touched = {index: ranges[lows[index] : highs[index]] for index in indexes}
-        is_past_ranges = offset > ranges[-1].last_offset
-        yield _Piece(chunk, is_new, gap_offsets, touched, is_past_ranges)
+    for piece in read_pieces(log, ranges[0].first_offset):
+        lows = np.searchsorted(lasts, piece.chunk.arrays.base_offset)
+        highs = np.searchsorted(firsts, piece.chunk.arrays.last_offset, side="right")
+        indexes = np.flatnonzero(piece.is_new & (lows < highs)).tolist()
+        yield piece, {index: ranges[lows[index] : highs[index]] for index in indexes}
+
+
+def _get_batch(piece: LogPiece, index: int) -> Batch:
+    return Batch._make(column[index].item() for column in piece.chunk.arrays)
 
 
 def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
@@ -173,17 +142,17 @@ def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
     name = f"{ranges[0].topic}-{ranges[0].partition}"
     tracker = OutcomeTracker()
     present: Counter[AffectedRange] = Counter()
-    for piece in _walk(share.read_log, ranges):
-        for index, touched in piece.touched.items():
-            batch = piece.get_batch(index)
+    for piece, ranges_by_batch in _walk(share.log, ranges):
+        for index, touched in ranges_by_batch.items():
+            batch = _get_batch(piece, index)
             _check_epoch(share, batch, touched[0])
             if batch.is_control or batch.records_count > batch.last_offset - batch.base_offset:
                 for span in touched:
                     (part,) = span.cut(batch.base_offset, batch.last_offset + 1)
                     present[span] += part.offset_count
         if share.finding.depends_on_outcome(ranges[0]):
-            yield from _list_aborted(tracker, piece, name, share.compacted_below)
-        if piece.is_past_ranges and not len(tracker.open_batches.base_offset):
+            yield from _list_aborted(tracker, piece, list(ranges_by_batch), name)
+        if piece.end_offset > ranges[-1].last_offset and not len(tracker.open_batches.base_offset):
             break
     for span in ranges:
         if span.is_readable and present[span] < span.offset_count:
@@ -199,15 +168,13 @@ def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
 
 
 def _list_aborted(
-    tracker: OutcomeTracker, piece: _Piece, partition_name: str, compacted_below: int
+    tracker: OutcomeTracker, piece: LogPiece, indexes: list[int], partition_name: str
 ) -> list[int]:
     is_wanted = piece.is_new & piece.chunk.arrays.is_control
-    is_wanted[list(piece.touched)] = True
-    headers = BatchHeaders.from_arrays(piece.chunk.arrays).select(is_wanted)
-    data, outcomes, ended_at = tracker.add(headers)
-    gaps = piece.gap_offsets[piece.gap_offsets >= compacted_below]
-    spans_gap = gaps.searchsorted(data.base_offset) < gaps.searchsorted(ended_at)
-    if len(doubted := data.base_offset[spans_gap]):
+    is_wanted[indexes] = True
+    ended = tracker.add(BatchHeaders.from_arrays(piece.chunk.arrays).select(is_wanted))
+    data, outcomes, _ = ended
+    if len(doubted := piece.list_doubted(ended)):
         raise AuditError(
             f"{partition_name} has missing or unreadable offsets after offset {doubted[0]}, and the marker of that "
             "transaction may be among them. Pass an earlier copy, or another replica."
@@ -235,9 +202,9 @@ def _decode(
 ) -> Iterator[pa.RecordBatch]:
     rows: list[dict[str, Any]] = []
     size_bytes = 0
-    for piece in _walk(share.read_log, ranges):
-        for index, touched in piece.touched.items():
-            batch = piece.get_batch(index)
+    for piece, ranges_by_batch in _walk(share.log, ranges):
+        for index, touched in ranges_by_batch.items():
+            batch = _get_batch(piece, index)
             for span in () if batch.is_control else touched:
                 _check_epoch(share, batch, span)  # The log is read a second time.
                 if share.finding.affects(span, batch.producer_id, batch.base_offset in aborted):
@@ -248,7 +215,7 @@ def _decode(
                 yield pa.RecordBatch.from_pylist(rows, _SCHEMA)
                 rows = []
                 size_bytes = 0
-        if piece.is_past_ranges:
+        if piece.end_offset > ranges[-1].last_offset:
             break
     yield pa.RecordBatch.from_pylist(rows, _SCHEMA)
 

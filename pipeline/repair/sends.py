@@ -203,7 +203,7 @@ def _read_ids(
         topic = share.finding.ranges[0].topic
         chosen = {place: choose_decoder(decoders, topic, place) for place in ("key", "value")}
         aborted = _list_aborted(share)
-        for chunk in share.read_log(0):
+        for chunk in share.log.read(0):
             is_skipped = chunk.arrays.is_control | np.isin(chunk.arrays.base_offset, aborted)
             indexes = np.flatnonzero(~is_skipped & (chunk.arrays.records_count > 0)).tolist()
             for records in locate_records((index, chunk.batch_bytes(index)) for index in indexes):
@@ -216,7 +216,7 @@ def _list_aborted(share: LogShare) -> list[int]:
     """Returns the base offsets of the aborted batches."""
     tracker = OutcomeTracker()
     offsets: list[int] = []
-    for chunk in share.read_log(0):
+    for chunk in share.log.read(0):
         batches, outcomes, _ = tracker.add(BatchHeaders.from_arrays(chunk.arrays))
         offsets += batches.base_offset[outcomes == CONTROL_ABORT].tolist()
     return offsets

@@ -13,11 +13,12 @@ from pipeline.bronze.cluster.fetch.batches import BatchReader, NotFetched
 from pipeline.bronze.cluster.fetch.cluster import Source, connect
 from pipeline.bronze.cluster.messages import PartitionInfo
 from pipeline.bronze.ingest.tasks import Task, list_tasks
-from pipeline.bronze.inputs.inventory import UNKNOWN_CLUSTER
+from pipeline.bronze.inputs.inventory import UNKNOWN_CLUSTER, Plan, Replica
 from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
+from pipeline.replay.columns import HIGH
 from pipeline.settings.config import Config
 from pipeline.silver.record_reader import read_chunks
 from pipeline.wire.arrays import Chunk
@@ -36,6 +37,7 @@ class AuditedLog(NamedTuple):
     topic_id: str | None = None
     broker_id: int | None = None
     copy: int = 0
+    is_damaged: bool = False
 
     def __str__(self) -> str:
         return f"{self.topic}-{self.partition}"
@@ -47,20 +49,29 @@ class AuditedLog(NamedTuple):
         return is_same_topic and self.partition == partition
 
 
-def open_readers(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[ReadLog]:
+class OpenedLog(NamedTuple):
+    """Below `compacted_below`, the broker's own log may have gaps. A later gap is a part that the copy has lost."""
+
+    read: ReadLog
+    compacted_below: int
+
+
+def open_readers(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[OpenedLog]:
     """Opens the logs in the cluster of the settings, or else in their inputs."""
     if config.cluster.bootstrap_server:
         return _open_cluster(config, cluster_id, logs)
     return open_copy(config.inputs, cluster_id, logs)
 
 
-def open_copy(inputs: Sequence[str], cluster_id: str, logs: Sequence[AuditedLog]) -> list[ReadLog]:
+def open_copy(
+    inputs: Sequence[str], cluster_id: str, logs: Sequence[AuditedLog]
+) -> list[OpenedLog]:
     """Takes the replica that the run has replayed, or else the one with the newest leader epoch."""
     plan = build_plan(inputs)
     _check_cluster(cluster_id, plan.cluster_id)
     tasks = group_rows(list_tasks(plan, ("log",)), attrgetter("replica_id"))
 
-    def open_log(log: AuditedLog) -> ReadLog:
+    def open_log(log: AuditedLog) -> OpenedLog:
         replicas = [
             row
             for row in plan.replicas
@@ -82,23 +93,35 @@ def open_copy(inputs: Sequence[str], cluster_id: str, logs: Sequence[AuditedLog]
                 f"the copy of {log} has no payloads. Pass bootstrap_servers, or the path of a copy with payloads."
             )
         parts = sorted(tasks[replica.replica_id], key=attrgetter("base_offset", "start"))
-        return partial(_read_files, parts)
+        compacted_below = 0 if log.is_damaged else _find_compacted_end(plan, replica)
+        return OpenedLog(partial(_read_files, parts), compacted_below)
 
     return list(map(open_log, logs))
 
 
-def _open_cluster(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[ReadLog]:
+def _find_compacted_end(plan: Plan, replica: Replica) -> int:
+    """A fetched copy has no checkpoint of the cleaner, but it lists its files."""
+    log_dir = plan.log_dir_by_path[replica.log_dir_path]
+    if replica.lost_segments:
+        return 0
+    if log_dir.fetch:
+        return HIGH
+    return log_dir.cleaner_offsets.get((replica.topic, replica.partition), 0)
+
+
+def _open_cluster(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[OpenedLog]:
     """The rate limit of the settings applies to all logs together."""
     with connect(config) as client:
         metadata = client.read_metadata()
         _check_cluster(cluster_id, config.cluster_id or metadata.cluster_id or UNKNOWN_CLUSTER)
         source = Source(client.connection, metadata.brokers, config.cluster.max_bytes_per_second)
 
-        def open_log(log: AuditedLog) -> ReadLog:
+        def open_log(log: AuditedLog) -> OpenedLog:
             for partition in metadata.partitions.values():
                 if log.is_same(*partition.key, partition.format_topic_id()):
                     end = _find_end(client, partition, log)
-                    return partial(_fetch, source.divide_rate(len(logs)), partition, end)
+                    read = partial(_fetch, source.divide_rate(len(logs)), partition, end)
+                    return OpenedLog(read, HIGH)
             raise UsageError(
                 f"the cluster does not list the audited {log}. Either its topic was deleted and perhaps created "
                 "again, or this user lacks the permission Describe on it."

@@ -160,12 +160,13 @@ class Producer:
             broker.append_marker(partition, outcome, producer_id=self.id, producer_epoch=self.epoch)
         self._record_state(COMPLETE[outcome], start_ms=start_ms)
 
-    def write_until_fenced(self, partition, count):
-        """Writes the first records of an epoch. Then InitProducerId aborts their transaction."""
+    def write_until_fenced(self, partition, count, wait_ms=0):
+        """Writes the first records of an epoch. Then InitProducerId, or after a long wait the timeout, aborts them."""
         broker, start_ms = self.broker, self.broker.now_ms
         self._record_state(builders.ONGOING, [partition], start_ms)
         header = {"producer_id": self.id, "producer_epoch": self.epoch, "transactional": True}
         broker.append(partition, count, base_sequence=0, **header)
+        broker.now_ms += wait_ms
         self.epoch += 1
         self._record_state(PREPARE[ABORT], [partition], start_ms)
         broker.append_marker(partition, ABORT, producer_id=self.id, producer_epoch=self.epoch)

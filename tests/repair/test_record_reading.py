@@ -31,15 +31,13 @@ def copy(tmp_path):
     return [str(log.finish())]
 
 
-def read(copy, *offsets, effect=Effect.LOST, group_id="g", is_readable=True, **seen):
-    (read_log,) = open_copy(copy, UNKNOWN_CLUSTER, [AuditedLog("orders", 0)])
+def read(copy, *offsets, effect=Effect.LOST, group_id="g", is_readable=True, epochs=()):
+    (log,) = open_copy(copy, UNKNOWN_CLUSTER, [AuditedLog("orders", 0)])
     ranges = [
         AffectedRange("orders", 0, *pair, effect, None, False, is_readable) for pair in offsets
     ]
     finding = replace(make_finding(), group_id=group_id, producer_id=1, ranges=ranges)
-    return [
-        row for rows in read_share(LogShare(finding, read_log, **seen)) for row in rows.to_pylist()
-    ]
+    return [row for rows in read_share(LogShare(finding, log, epochs)) for row in rows.to_pylist()]
 
 
 @pytest.mark.parametrize(
@@ -107,4 +105,10 @@ def test_a_marker_in_a_gap_does_not_leave_the_outcome_to_a_later_one(tmp_path, s
     with pytest.raises(AuditError, match="after offset 0"):
         read(copy, (0, 1))
     assert [row["offset"] for row in read(copy, (3, 4))] == [3, 4]
-    assert [row["offset"] for row in read(copy, (0, 1), compacted_below=3)] == [0, 1]
+
+
+def test_a_gap_of_the_cleaner_hides_no_marker(tmp_path):
+    log = LogDir(tmp_path)
+    log.segment("orders", 0, [write(0, 1), marker(5, COMMIT)])
+    log.cleaner_offsets["orders", 0] = 5
+    assert [row["offset"] for row in read([str(log.finish())], (0, 1))] == [0, 1]

@@ -188,9 +188,9 @@ def broken_shop(spark, tmp_path_factory):
     checkout.transact({cut: make_orders(["ORD-cut"])})
     billed = {INVOICES: [Rec(order, b"x") for order in (b"ORD-after", b"ORD-before")]}
     Producer(broker, "billing").transact(billed, "billing", {cut: 2, damaged: 4})
+    broker.write(root / "whole")
     marker = broker.logs[damaged][1]
     broker.logs[damaged][1] = marker._replace(content=marker.content[:-1] + b"\xff")
-    broker.write(root / "whole")
     (segment,) = broker.write(root / "logs").rglob("orders-0/*.log")
     segment.write_bytes(segment.read_bytes().removesuffix(broker.logs[cut][-1].content))
     billing = {
@@ -199,11 +199,13 @@ def broken_shop(spark, tmp_path_factory):
         "by": {"input": "value.id", "output": "key"},
         "outputs_per_input": 1,
     }
-    run_audit(spark, root / "logs", root / "output", applications=[billing])
+    for name in ("logs", "whole"):
+        run_audit(spark, root / name, root / f"output-{name}", applications=[billing])
     return root
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("audited", ["logs", "whole"])
 @pytest.mark.parametrize(
     ("order", "source", "is_committed"),
     [
@@ -215,10 +217,15 @@ def broken_shop(spark, tmp_path_factory):
     ],
 )
 def test_an_outcome_is_unknown_if_its_marker_may_be_unread(
-    broken_shop, capsys, order, source, is_committed
+    broken_shop, capsys, audited, order, source, is_committed
 ):
     capsys.readouterr()
-    places = ["--output", str(broken_shop / "output"), "--input", str(broken_shop / source)]
+    places = [
+        "--output",
+        str(broken_shop / f"output-{audited}"),
+        "--input",
+        str(broken_shop / source),
+    ]
     assert cli.run(["trace", order, *places]) == 0
     printed = capsys.readouterr()
     assert ("was committed" in " ".join(printed.out.partition("Topic")[2].split())) == is_committed

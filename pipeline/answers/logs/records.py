@@ -10,6 +10,7 @@ from pipeline.answers.answer import Cause, Fact, Part, Word, decide, weigh
 from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, READ_AGAIN
+from pipeline.answers.gaps import count_missing
 from pipeline.answers.logs.contents import Content, Contents, count_contents
 from pipeline.answers.logs.partitions import (
     describe_high_watermark,
@@ -253,7 +254,7 @@ def _describe_stretch(copy: CopyTables, replica: Row, offset: int) -> Iterator[P
         return
     contents = count_contents(copy, {replica_id: stable})[replica_id]
     stop = contents.next_data[0] if contents.next_data else replica["log_end_offset"]
-    if _count_missing(copy, replica, offset, stop):
+    if count_missing(copy, replica, offset, stop):
         text = "A later part of the log is missing or unreadable, so the next readable record is not known."
         yield Fact("Following", text, "unknown_stretch")
         return
@@ -331,7 +332,12 @@ def _describe_transactional(
     if (
         partition_txn is None
         or (partition_txn["is_open"] and may_have_unread_marker(copy, partition_txn))
-        or has_gap_before_marker(copy, replica, batch, partition_txn)
+        or count_missing(
+            copy,
+            replica,
+            batch["last_offset"] + 1,
+            partition_txn["marker_offset"] or replica["log_end_offset"],
+        )
     ):
         text = (
             f"{place} was written in a transaction of producer {batch['producer_id']}. A later part of the log is "
@@ -370,29 +376,6 @@ def _describe_transactional(
     yield from describe_inputs(copy, partition_txn)
     if marker_type == ControlType.COMMIT:
         yield from describe_consumers(copy, replica, offset)
-
-
-def has_gap_before_marker(copy: CopyTables, replica: Row, batch: Row, partition_txn: Row) -> bool:
-    """Whether offsets were not read between a batch and its producer's next marker, or the end of the log."""
-    end = partition_txn["marker_offset"] or replica["log_end_offset"]
-    return _count_missing(copy, replica, batch["last_offset"] + 1, end) > 0
-
-
-def _count_missing(copy: CopyTables, replica: Row, start: int, end: int) -> int:
-    """Counts the offsets from `start` to before `end` that were not read.
-
-    Gaps that the cleaner made do not count: it keeps a marker as long as a record of its transaction is left.
-    """
-    if not replica["is_damaged"]:
-        start = max(start, copy.find_cleaned_end(replica))
-        end = min(end, replica["history_start_offset"])
-    missing = end - start
-    if missing > 0:
-        between = (pc.field("base_offset") >= start) & (pc.field("base_offset") < end)
-        for piece in copy.scan(bronze.BATCH, between, replica_id=[replica["replica_id"]]):
-            deltas = pc.subtract(piece["last_offset"], piece["base_offset"])
-            missing -= pc.sum(deltas, min_count=0).as_py() + piece.num_rows
-    return max(missing, 0)
 
 
 def _describe_wait(copy: CopyTables, blocker: Row) -> Iterator[Part]:

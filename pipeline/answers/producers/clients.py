@@ -29,6 +29,7 @@ import pyarrow.compute as pc
 from pipeline.answers.answer import Cause, Explanation, Fact, Part, Word, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, describe_expired_of_writers
+from pipeline.answers.gaps import qualify_records
 from pipeline.answers.producers.endings import (
     OUTCOMES,
     describe_end,
@@ -412,4 +413,4 @@ def describe_ended(copy: CopyTables, transaction: Row) -> str:
     text += f" It has {records} within {join_some(sorted(map(name_offsets, rows)))}."
     if torn := [row for row in rows if row["marker_type"] not in (None, transaction["outcome"])]:
         text += f" The marker in {join_some(sorted(map(name_partition, torn)))} says the opposite."
-    return text
+    return " ".join([text, *qualify_records(copy, rows)])

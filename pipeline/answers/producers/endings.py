@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from pipeline.answers.answer import Cause, Explanation, Fact, Word, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.gaps import qualify_records
 from pipeline.answers.producers.transactions import format_at
 from pipeline.detect.markers.classes import TORN
 from pipeline.detect.markers.split_transactions import advise_against_late_end
@@ -181,7 +182,7 @@ def describe_end(partition_txn: Row) -> str:
 def summarise_end(copy: CopyTables, partition_txn: Row) -> str:
     """Works like `describe_end` and adds the proven cause, for an entry of a list."""
     causes = map(Explanation.summarise, explain_marker(copy, partition_txn))
-    return " ".join([describe_end(partition_txn), *causes])
+    return " ".join([describe_end(partition_txn), *causes, *qualify_records(copy, [partition_txn])])
 
 
 def describe_timeout_effect(application: IdentifiedApplication) -> Iterator[Fact]:

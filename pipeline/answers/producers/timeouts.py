@@ -12,6 +12,7 @@ import pyarrow as pa
 
 from pipeline.answers.answer import Aside, Fact
 from pipeline.answers.copy_tables import CopyTables
+from pipeline.answers.gaps import qualify_records
 from pipeline.answers.producers.endings import describe_timeout_effect
 from pipeline.answers.producers.transactions import name_offsets
 from pipeline.answers.texts.mentions import Writer
@@ -70,14 +71,14 @@ def total_timeouts(copy: CopyTables, writers: Collection[Writer]) -> Iterator[Fa
 
 
 def describe_timeouts(copy: CopyTables, is_selected: IsSelected) -> str:
-    return _describe_totals(_count_timeouts(copy, is_selected))
+    return _describe_totals(copy, _count_timeouts(copy, is_selected))
 
 
 def summarise_timeouts(copy: CopyTables, is_selected: IsSelected) -> dict[str, str]:
     """Returns the entries of `overview`. The timeouts of a Flink job get no brief form, which would omit the loss."""
     totals = _count_timeouts(copy, is_selected)
     counts = totals.transactions
-    texts = {"timeouts": _describe_totals(totals)}
+    texts = {"timeouts": _describe_totals(copy, totals)}
     if counts and not any(application.framework is Framework.FLINK for application in counts):
         texts["timeouts_brief"] = (
             f"{format_count(counts.total(), 'transaction')} ended by timeout, with "
@@ -86,7 +87,7 @@ def summarise_timeouts(copy: CopyTables, is_selected: IsSelected) -> dict[str, s
     return texts
 
 
-def _describe_totals(totals: _Totals) -> str:
+def _describe_totals(copy: CopyTables, totals: _Totals) -> str:
     """Begins with the application that is most at risk: a Flink job does not send aborted records again."""
     counts = totals.transactions
     records = totals.records
@@ -105,6 +106,7 @@ def _describe_totals(totals: _Totals) -> str:
     if records[first]:
         ranges = join_some(sorted(map(name_offsets, totals.places[first].values())))
         text += f". That aborted {format_count(records[first], 'record')} within {ranges}."
+        text = " ".join([text, *qualify_records(copy, totals.places[first].values())])
         text += "".join(f" {fact.text}" for fact in describe_timeout_effect(first))
     else:
         text += ". The partitions that were read hold no records that were aborted with it."

@@ -211,6 +211,10 @@ class SendCheck:
                 InputCount.UNCHECKED: rows.without_outcome + rows.without_id,
             }
         )
+        if any(map(self._logs.lacks_records, self._outputs)):
+            # The record of such a send, or its marker, may be in the part that was not read.
+            for name in (InputCount.UNACKNOWLEDGED, InputCount.DROPPED):
+                counts[InputCount.UNCHECKED] += counts.pop(name)
         send_count = counts.total() + match.count("missing")
         for state, total in self._states.items():
             counts[state.counted_as] += total.send_count

@@ -17,9 +17,10 @@ from pipeline.bronze.ingest.shares import count_cores, pack_shares, unpack_share
 from pipeline.bronze.ingest.tasks import SHARES_PER_CORE
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.text import sanitise
-from pipeline.repair.sources import ReadLog
+from pipeline.repair.gaps import read_pieces
+from pipeline.repair.sources import OpenedLog
 from pipeline.replay.columns import Mask
-from pipeline.replay.next_marker import OPEN, BatchHeaders, OutcomeTracker
+from pipeline.replay.next_marker import OPEN, UNKNOWN, BatchHeaders, OutcomeTracker
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import workers
 from pipeline.wire.arrays import Chunk
@@ -46,11 +47,16 @@ _ID_SCHEMA = pa.schema(
 
 
 class IdLog(NamedTuple):
-    """A partition, with each way in which a declaration identifies its records, such as `value.id`."""
+    """A partition, with each way in which a declaration identifies its records, such as `value.id`.
+
+    Attributes:
+        whole_end: The log is known to reach this offset. If it ends earlier, a marker may be cut off.
+    """
 
     topic: str
     partition: int
-    read_log: ReadLog
+    source: OpenedLog
+    whole_end: int
     identities: Sequence[str]
     decoders: Sequence[Decoder]
 
@@ -121,9 +127,11 @@ def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
     found: list[tuple[int, FoundRecord]] = []
     tracker = OutcomeTracker()
     outcomes: dict[int, int] = {}
+    doubted: set[int] = set()
     end_offset = present_count = unreadable_count = 0
     unreadable_reason = ""
-    for chunk, is_new in _read_new(log, 0):
+    for piece in read_pieces(log.source, 0):
+        chunk, is_new = piece.chunk, piece.is_new
         batches = chunk.arrays
         is_tracked = is_new & batches.is_control
         undecoded_count = int(batches.records_count[is_new & ~batches.is_control].clip(0).sum())
@@ -159,10 +167,14 @@ def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
         outcomes.update(
             zip(ended.batches.base_offset.tolist(), ended.outcome.tolist(), strict=True)
         )
+        doubted.update(piece.list_doubted(ended).tolist())
         present_count += int(batches.records_count[is_new].clip(0).sum())
-        end_offset = int(batches.last_offset.max(initial=end_offset - 1)) + 1
+        end_offset = piece.end_offset
         if len(found) > MAX_COPIES:
             break
+    if end_offset < log.whole_end:
+        doubted.update(tracker.open_batches.base_offset.tolist())
+    outcomes |= dict.fromkeys(doubted, UNKNOWN)
     return SearchedLog(
         topic=log.topic,
         partition=log.partition,
@@ -195,13 +207,6 @@ def _describe_record(
     )
 
 
-def _read_new(log: IdLog, offset: int) -> Iterator[tuple[Chunk, Mask]]:
-    """Yields pieces of the log, and which of their batches no earlier piece had."""
-    for chunk in log.read_log(offset):
-        yield chunk, chunk.arrays.last_offset >= offset
-        offset = int(chunk.arrays.last_offset.max(initial=offset - 1)) + 1
-
-
 def _read_ids(
     log: IdLog, chunk: Chunk, is_wanted: Mask
 ) -> Iterator[tuple[RecordArrays, Identities]]:
@@ -218,7 +223,7 @@ def to_id_frame(spark: SparkSession, windows: Sequence[tuple[IdLog, range]]) -> 
 
 def _read_windows(packed: Any) -> Iterator[pa.RecordBatch]:
     for log, offsets in unpack_shares(packed):
-        for chunk, is_new in _read_new(log, offsets.start):
+        for chunk, is_new, _, _ in read_pieces(log.source, offsets.start):
             is_inside = chunk.arrays.base_offset < offsets.stop
             for records, ids in _read_ids(log, chunk, is_new & is_inside):
                 values, reasons = ids.read(log.identities[0])

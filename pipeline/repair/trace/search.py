@@ -29,7 +29,7 @@ from pipeline.repair.trace.logs import (
     SearchedLog,
     search_logs,
 )
-from pipeline.repair.trace.unread_markers import doubt_outcomes
+from pipeline.report.words import Row
 from pipeline.settings.applications import DeclaredApplication, EventId, read_stored_application
 from pipeline.settings.config import Config
 from pipeline.silver.record_reader import make_hash_key
@@ -100,9 +100,24 @@ class Sources:
         readers = open_readers(self.config, self.summary["cluster_id"], logs)
         decoders = list(map(load_decoder, self.config.gate.records.formats))
         return [
-            IdLog(log.topic, log.partition, reader, identities[log.topic], decoders)
-            for log, reader in zip(logs, readers, strict=True)
+            IdLog(
+                log.topic,
+                log.partition,
+                reader,
+                _find_whole_end(row),
+                identities[log.topic],
+                decoders,
+            )
+            for log, reader, row in zip(logs, readers, replicas, strict=True)
         ]
+
+
+def _find_whole_end(replica: Row | None) -> int:
+    """A damaged log may go on after the last batch that the run could read."""
+    if replica is None:
+        return 0
+    end: int = replica["log_end_offset"] + (1 if replica["is_damaged"] else 0)
+    return max(end, replica["high_watermark"] or 0)
 
 
 class TableRows(NamedTuple):
@@ -174,7 +189,6 @@ def search(spark: SparkSession, sources: Sources, wanted: EventKey) -> Sightings
                 f"more than {MAX_COPIES:,} records of {log.topic}-{log.partition} have this id, so it does not "
                 "identify one event. Set by to a unique id."
             )
-    logs = [doubt_outcomes(sources.copy, log) for log in logs]
     found = Sightings(wanted, logs, {}, {key: rows.result() for key, rows in sends.items()})
     return found._replace(tables=dict(_search_tables(spark, sources, found)))
 

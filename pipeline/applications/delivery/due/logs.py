@@ -191,6 +191,10 @@ class PipelineLogs:
         replica = self._replicas[log.replica_id]
         return log.is_intact and self.facts.coverage.partitions[replica.key].is_current
 
+    def lacks_records(self, log: Log) -> bool:
+        """Whether its copy is damaged, or lacks a segment that the partition still has."""
+        return self._ledger_logs[self._replicas[log.replica_id].key].lacks_records
+
     def find_replicated_end(self, log: Log) -> int:
         """Returns the offset from which a running broker may still replace its records with those of a new leader."""
         high_watermark = self._replicas[log.replica_id].high_watermark
