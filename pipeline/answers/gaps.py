@@ -40,10 +40,10 @@ def qualify_records(copy: CopyTables, rows: Iterable[Row]) -> list[str]:
 
 
 def _spans_gap(copy: CopyTables, row: Row) -> bool:
-    """A total of several transactions has no `marker_offset`."""
+    """A total of several transactions has no `marker_offset`. A row of an earlier night may be of a deleted topic."""
     key = row["topic"], row["partition"]
-    replica = copy.partitions[key]
-    if row["first_offset"] is None:
+    replica = copy.partitions.get(key)
+    if replica is None or row["first_offset"] is None:
         return False
     start = max(
         row["first_offset"], copy.first_offsets[replica["replica_id"]], copy.get_kept_offset(key)

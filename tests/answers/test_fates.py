@@ -12,6 +12,7 @@ from pyspark import cloudpickle
 
 from jobs import cli
 from pipeline.answers.copy_tables import open_copies
+from pipeline.answers.gaps import qualify_records
 from pipeline.answers.overview import NONE_OPEN_IN_READ_PART, build_overview
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.producers import timeouts
@@ -398,3 +399,9 @@ def test_one_state_of_a_topic_hides_no_other(tmp_path: Path) -> None:
         "orders",
     )
     assert {"open_transaction", "partly_read", "doubt", "not_replicated"} <= set(list_codes(result))
+
+
+def test_records_of_a_topic_that_the_last_copy_lacks_are_not_doubted(tmp_path):
+    (copy,) = open_copies(RunTables(_write(tmp_path, {}), RUN_ID), summary(), [])
+    row = {"topic": "deleted", "partition": 0, "first_offset": 0, "last_offset": 5}
+    assert qualify_records(copy, [row]) == []
