@@ -45,6 +45,8 @@ def _spans_gap(copy: CopyTables, row: Row) -> bool:
     replica = copy.partitions.get(key)
     if replica is None or row["first_offset"] is None:
         return False
+    if row["first_offset"] >= replica["history_start_offset"] and not replica["is_damaged"]:
+        return False  # This needs no bronze table, which the user may have removed.
     start = max(
         row["first_offset"], copy.first_offsets[replica["replica_id"]], copy.get_kept_offset(key)
     )
