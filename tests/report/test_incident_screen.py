@@ -188,7 +188,14 @@ def test_only_the_same_change_in_the_same_partition_is_one_problem(name, columns
 @pytest.mark.parametrize("sends_offsets", [False, True])
 def test_a_timeout_is_headlined_as_a_loss_only_if_the_input_is_not_read_again(sends_offsets):
     slow = Mock(transaction_count=1, timeouts_ms=[60_000])
-    hidden = Mock(topic="orders", partition=0, first_offset=3, last_offset=9, record_count=7)
+    hidden = Mock(
+        topic="orders",
+        partition=0,
+        first_offset=3,
+        last_offset=9,
+        record_count=7,
+        is_doubtful=False,
+    )
     application = IdentifiedApplication("relay", sends_offsets=sends_offsets)
     title = _describe_timed_out(slow, "1 transaction", [hidden], application).title
     assert "7 records" in title
