@@ -50,7 +50,7 @@ from pipeline.model.grouping import group_rows
 from pipeline.model.premises import Premise
 from pipeline.model.query import Query, format_list
 from pipeline.model.row_limit import RowLimit
-from pipeline.model.text import format_count, format_span
+from pipeline.model.text import format_count, format_span, join_first
 from pipeline.replay.application import Framework, IdentifiedApplication
 from pipeline.replay.columns import UNSET
 from pipeline.replay.coordinator.transaction_state import ONGOING
@@ -433,7 +433,6 @@ def _describe_timed_out(
     timeouts = " or ".join(map(format_span, slow.timeouts_ms[-2:]))
     fault = f"{was} aborted by the coordinator at {its} timeout of {timeouts}. "
     hidden = [part for part in parts if not part.is_doubtful]
-    broken = [f"{part.topic}-{part.partition}" for part in parts if part.is_doubtful]
     named = sorted(hidden, key=lambda part: -part.record_count)[:_NAMED_PARTITIONS]
     if hidden:
         count = sum(part.record_count for part in hidden)
@@ -451,19 +450,26 @@ def _describe_timed_out(
         fault += f"read_committed consumers will never see {format_count(count, 'record')} of {them}: {ranges}."
         if application.framework is Framework.FLINK:
             fault += " If a Flink job was restored later from a checkpoint that includes them, they are lost."
-    elif not broken:
+    elif not parts:
         fault += "The copy holds none of the records."
-    if broken:
-        fault = (
-            f"{fault.rstrip()} The copy does not show which records before a damaged or missing part of "
-            f"{', '.join(broken[:_NAMED_PARTITIONS])} were aborted with {them}."
-        )
+    fault = " ".join([fault.rstrip(), *_explain_doubt(parts)])
     places = (
         Place(part.topic, part.partition, part.first_offset, "first hidden record")
         for part in named
     )
     explanation = f"{subject} in application {application} {fault}"
     return _describe(slow, title, explanation, "first record of the first one", *places)
+
+
+def _explain_doubt(parts: list[_Hidden]) -> list[str]:
+    broken = [f"{part.topic}-{part.partition}" for part in parts if part.is_doubtful]
+    if not broken:
+        return []
+    names = join_first(broken, _NAMED_PARTITIONS)
+    return [
+        f"A part of {names} is damaged or missing. The copy does not show which of the records before that part "
+        "were aborted by a timeout."
+    ]
 
 
 def _describe(
