@@ -115,6 +115,14 @@ class Delivery(NamedTuple):
     is_producer: bool | None = None
     decided_start_ms: int | None = None
     decided_end_ms: int | None = None
+    checked_since_ms: int | None = None
+    awaited_count: int | None = None
+    first_awaited_offset: int | None = None
+    last_awaited_offset: int | None = None
+    undecided_output_count: int | None = None
+    source_end_ms: int | None = None
+    after_source_count: int | None = None
+    has_other_writers: bool | None = None
 
     @property
     def has_faults(self) -> bool:
