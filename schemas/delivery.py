@@ -314,6 +314,26 @@ DELIVERY = Table(
             "False if tombstones outside the copies can explain that.",
             True,
         ),
+        Column("table_ids", "array<string>", "The id of each table that is a Delta table.", True),
+        Column(
+            "table_generation",
+            "int",
+            "How often another table has taken the place of one with rows that can no longer be compared. Null if "
+            "never.",
+            True,
+        ),
+        Column(
+            "former_table_record_count",
+            "long",
+            "The records that had arrived in the last such table, and have left Kafka. Null with `upserts`.",
+            True,
+        ),
+        Column(
+            "former_names",
+            "array<string>",
+            "`group_id` and `output` in the earlier run, if the checkpoint or a table has moved since.",
+            True,
+        ),
         Column(
             "is_log_unread",
             "boolean",

@@ -83,6 +83,10 @@ class Delivery(NamedTuple):
     older_rows_removed: int | None = None
     older_rows_operations: str | None = None
     is_older_removal_proven: bool | None = None
+    table_ids: Sequence[str | None] | None = None
+    table_generation: int | None = None
+    former_table_record_count: int | None = None
+    former_names: Sequence[str] | None = None
     is_log_unread: bool | None = None
     cause_version: int | None = None
     covered_offset: int | None = None
