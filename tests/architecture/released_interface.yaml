@@ -5,7 +5,8 @@ class MirrorRun: [affected_ranges, assert_passed, exit_code, findings, offsets, 
   run_id, show, summary, verdict]
 class Rows: []
 class Run: [affected_records, application, applications, assert_passed, deliveries, draw, exit_code, findings, logs,
-  output, problems, publish, report, run_id, show, spark, sql, suggest_subjects, summary, table, tables, verdict]
+  output, problems, publish, report, run_id, show, spark, sql, suggest_subjects, summary, table, tables, trace,
+  verdict]
 class UsageError: [exit_code]
 class Verdict: [FAILED, PASSED, UNKNOWN, exit_code]
 collector: [--help, --max-bytes-per-second, --only-coordinators, --output, -h]
@@ -64,6 +65,8 @@ command report: [--conf, --details, --format, --format=json, --format=text, --gr
 command set-up: []
 command show: [--from, --output, --run-id]
 command sql: [--output, --run-id]
+command trace: [--bootstrap-server, --by, --command-config, --conf, --finding, --input, --map-address, --output,
+  --run-id]
 detector application_offsets: [ahead_of_output, beside_transaction, cancelled_out, former_input, output_without_offsets,
   outside_transaction, overtaken, read_aborted_input, repeated_output, repeated_rewind, short_at_restart, skipped_after_abort,
   skipped_deleted_input, stale_owner, without_plus_one]
@@ -77,7 +80,7 @@ detector damaged_log: [crc, gap_between_segments, index_mismatch, leader_epoch_m
   timeindex_mismatch, torn_tail, unreadable, zero_tail]
 detector declared_application: [counted, extra_between_commits, extra_output, missing_between_commits, missing_output]
 detector delivery: [aborted, lost, removed, repeated, stalled, unexpected]
-detector duplicate_batch: [exact, overlap]
+detector duplicate_batch: [epoch_overlap, exact, new_epoch, overlap]
 detector fencing_storm: [epoch_burn, id_reuse_race, storm]
 detector hanging_transaction: [epoch_mismatch, last_epoch, lost_commit, not_in_transaction, orphan_producer, owner_not_copied,
   past_deadline, prepare_stuck, snapshot_only]
@@ -106,8 +109,8 @@ detector zombie_write: [after_fence, epoch_regressed, stale_coordinator]
 function Answer.fold: [self, self at 0, title, title at 1]
 function MirrorRun.assert_passed: [self, self at 0]
 function MirrorRun.show: [self, self at 0, what, what at 1]
-function Run.affected_records: [bootstrap_servers, command_config, finding_id, finding_id at 1, inputs, inputs at
-    2, self, self at 0, settings, without bootstrap_servers, without command_config, without settings]
+function Run.affected_records: [bootstrap_servers, command_config, conf, finding_id, finding_id at 1, inputs, inputs
+    at 2, self, self at 0, settings, without bootstrap_servers, without command_config, without conf, without settings]
 function Run.application: [group_id, group_id at 1, self, self at 0]
 function Run.assert_passed: [self, self at 0]
 function Run.draw: [finding_id, finding_id at 1, self, self at 0, without finding_id]
@@ -116,6 +119,9 @@ function Run.show: [self, self at 0, what, what at 1, without what]
 function Run.sql: [query at 1, self at 0, values]
 function Run.suggest_subjects: [self, self at 0, topic, without topic]
 function Run.table: [name at 1, self at 0]
+function Run.trace: [bootstrap_servers, by, command_config, conf, event_id, event_id at 1, inputs, inputs at 2,
+  self, self at 0, settings, without bootstrap_servers, without by, without command_config, without conf, without
+    settings]
 function audit: [bootstrap_servers, command_config, conf, incremental, inputs, inputs at 0, output, scope, settings,
   spark, state_dirs, without bootstrap_servers, without command_config, without conf, without incremental, without
     output, without scope, without settings, without spark, without state_dirs]
@@ -133,6 +139,7 @@ function pipeline.catalog.register_tables: [output, output at 1, schema, schema 
 function pipeline.spark.session.build: [log, options, without log, without options]
 function pipeline.spark.source.register: [spark, spark at 0]
 function pipeline.storage.store.join: [address, address at 0, names, names at 1]
+function pipeline.storage.store.read_text: [address, address at 0]
 function plot: [by, is_level, rows, rows at 0, title, without by, without is_level, x, x at 1, y, y at 2]
 function read_logs: [conf, inputs, inputs at 0, settings, spark, without conf, without settings, without spark]
 package: [Application, AuditError, Logs, MirrorRun, Rows, Run, SAMPLES, STATE_NAMES, UsageError, Verdict, audit,
@@ -140,10 +147,10 @@ package: [Application, AuditError, Logs, MirrorRun, Rows, Run, SAMPLES, STATE_NA
 program: [--version]
 published table affected_range: [cluster_id, effect, finding_id, first_offset, is_exact, is_readable, last_offset,
   partition, record_count, run_id, topic]
-published table finding: [advice, advice_steps, application, certainty, class, cluster_id, code, end_reason, ended_ms,
-  evidence, explanation, extent, finding_id, first_offset, first_seen_ms, first_timestamp_ms, group_id, is_lower_bound,
-  last_offset, last_timestamp_ms, leader_change_offset, open_assumptions, partition, producer_epoch, producer_id,
-  proven_by, record_count, record_outcome, refuted_by, run_id, severity, status, title, topic, transactional_id]
+published table finding: [advice, advice_marks, advice_steps, application, certainty, class, cluster_id, code, end_reason,
+  ended_ms, evidence, explanation, extent, finding_id, first_offset, first_seen_ms, first_timestamp_ms, group_id,
+  is_lower_bound, last_offset, last_timestamp_ms, leader_change_offset, open_assumptions, partition, producer_epoch,
+  producer_id, proven_by, record_count, record_outcome, refuted_by, run_id, severity, status, title, topic, transactional_id]
 published table metric: [application, bucket_ms, bucket_start_ms, cluster_id, copy, name, quantile, run_id, unit,
   value]
 published table run: [as_of_ms, audit_scope, audited_ms, cluster_id, exit_code, is_completed, is_latest, run_id,
@@ -154,9 +161,10 @@ settings: [abort_scan_ms, accept_gaps, applications, as_of_ms, audit_scope, cloc
   max_examples, mirror, now_ms, output, publish, race_window_ms, read_all, redact, redact_key_file, report, run_id,
   selection, stage, state_dirs, suppressions, transaction_max_timeout_ms, transaction_state_partitions]
 settings applications[]: [by, checkpoint, dead_letters, deduplicates, deletes, delivery, group, inputs, max_delay,
-  max_pause, outputs, outputs_per_input, starts, tombstones, upserts, version, where]
+  max_pause, outputs, outputs_per_input, producer, sent, starts, tombstones, upserts, version, where]
 settings applications[].outputs: [key, offset, partition, query, table, topic]
 settings applications[].outputs_per_input: [max, min]
+settings applications[].sent: [before, file, format, offset, outcome, partition, query, table, time, topic]
 settings cluster: [all_replicas, bootstrap_server, command_config, copy_folder, map_address, max_bytes_per_second,
   payloads, read_markers, tiered_storage]
 settings gate: [certainty, data_docs, max_copy_age_ms, records, require, rules, severity, suites]
@@ -203,8 +211,8 @@ table bronze.unreadable: [after_offset, batch_offset, explanation, file, is_tail
 table gold.affected_range: [effect, finding_id, first_offset, is_exact, is_readable, last_offset, partition, record_count,
   run_id, topic]
 table gold.figure: [detail, name, run_id]
-table gold.finding: [advice, advice_steps, application, certainty, class, code, end_reason, evidence, explanation,
-  extent, finding_id, first_offset, first_timestamp_ms, group_id, is_lower_bound, last_offset, last_timestamp_ms,
+table gold.finding: [advice, advice_marks, advice_steps, application, certainty, class, code, end_reason, evidence,
+  explanation, extent, finding_id, first_offset, first_timestamp_ms, group_id, is_lower_bound, last_offset, last_timestamp_ms,
   leader_change_offset, open_assumptions, partition, producer_epoch, producer_id, proven_by, record_count, record_outcome,
   refuted_by, run_id, severity, status, title, topic, transactional_id]
 table gold.metric: [application, bucket_ms, bucket_start_ms, copy, name, quantile, run_id, unit, value]
@@ -215,14 +223,15 @@ table gold.mirror_partition: [aborted_count, foreign_count, is_by_key, is_revers
   older_count, open_count, partition, repeated_count, run_id, source_count, source_end_offset, source_start_offset,
   status, superseded_count, target_count, target_end_offset, target_mirrored_count, target_older_count, target_start_offset,
   target_superseded_count, target_topic, target_unchecked_count, topic, unchecked_count, waiting_offset, waiting_since_ms]
-table gold.proof: [advice, advice_steps, application, as_of_ms, certainty, class, cluster_id, code, counted_offset,
-  counted_records, counted_since_ms, counted_until_ms, declaration, end_reason, evidence, explanation, extent, finding_id,
-  first_offset, first_timestamp_ms, group_id, input_kind, instance_names, is_lower_bound, is_proven, key_name, last_offset,
-  last_timestamp_ms, leader_change_offset, open_assumptions, outcome_basis, outcome_batch_count, outcome_checksum,
-  outcome_epoch, outcome_last_offset, outcome_log_end_offset, partition, producer_epoch, producer_id, proven_by,
-  ranges, record_count, record_outcome, records, refuted_by, rule_version, run_id, sequence, severity, title, topic,
-  transactional_id]
-table gold.run: [as_of_ms, audit_scope, cluster_id, exit_code, is_completed, run_id, sequence, summary, verdict]
+table gold.proof: [advice, advice_marks, advice_steps, application, as_of_ms, certainty, class, cluster_id, code,
+  counted_offset, counted_records, counted_since_ms, counted_until_ms, declaration, end_reason, evidence, explanation,
+  extent, finding_id, first_offset, first_timestamp_ms, group_id, input_kind, instance_names, is_lower_bound, is_proven,
+  key_name, last_offset, last_timestamp_ms, leader_change_offset, open_assumptions, outcome_basis, outcome_batch_count,
+  outcome_checksum, outcome_epoch, outcome_last_offset, outcome_log_end_offset, partition, producer_epoch, producer_id,
+  proven_by, ranges, record_count, record_outcome, records, refuted_by, rule_version, run_id, sequence, severity,
+  title, topic, transactional_id]
+table gold.run: [as_of_ms, audit_scope, audited_ms, cluster_id, exit_code, is_completed, run_id, sequence, summary,
+  verdict]
 table silver.changelog: [abort_ms, abort_offset, changed_key_count, cleanup_policy, copy, deletion, group_id, has_unread_aborts,
   is_confirmed, is_end_repeated, log_end_offset, log_start_offset, partition, recreated_ms, restore_bytes, rewritten_key_count,
   status, store, store_kind, topic, unsafe_settings]
@@ -245,20 +254,23 @@ table silver.coordinator_step: [append_ms, cause, coordinator_partition, copy, e
 table silver.dead_letter: [group_id, letter_offset, letter_partition, letter_topic, letter_topic_id, offset, output,
   partition, topic]
 table silver.delivery: [aborted_count, aborted_outputs, are_updates_checked, arrived_count, cause_version, compared_offset,
-  copied_ms, covered_offset, decided_end_offset, decided_start_offset, decided_versions, declaration, dropped_count,
-  due_offset, end_offset, expired_letter_count, expired_letters_end_offset, first_partition_count, former_position,
-  former_versions, former_written_ms, group_id, has_merged_updates, has_only_records, has_shared_ids, input_arrived_count,
-  input_before_start_count, input_dead_letter_count, input_dropped_count, input_excluded_count, input_missing_count,
-  input_pending_count, input_replaced_count, input_unchecked_count, is_log_unread, is_older_removal_proven, is_table,
-  is_wait_proven, lost_count, obstacle, obstacle_text, older_rows_operations, older_rows_removed, output, output_earlier_count,
-  output_matched_count, output_surplus_count, output_unchecked_count, output_unmatched_count, partition, pending_count,
-  position, position_ms, query_id, readable_count, removed_count, repeated_count, restart_offset, shared_end_offset,
-  skipped_end_offset, start_offset, table_version, table_versions, table_written_ms, topic, topic_generation, topic_id,
-  truncate_offset, unchecked_count, unexpected_count, unmatched_dead_letter_count, waiting_since_ms]
+  compared_ranges, copied_ms, covered_offset, decided_end_ms, decided_end_offset, decided_start_ms, decided_start_offset,
+  decided_versions, declaration, dropped_count, due_offset, end_offset, expired_letter_count, expired_letters_end_offset,
+  first_partition_count, former_position, former_versions, former_written_ms, group_id, has_merged_updates, has_only_records,
+  has_shared_ids, input_arrived_count, input_before_start_count, input_dead_letter_count, input_dropped_count, input_earlier_count,
+  input_excluded_count, input_missing_count, input_pending_count, input_replaced_count, input_unacknowledged_count,
+  input_unchecked_count, is_log_unread, is_older_removal_proven, is_producer, is_table, is_wait_proven, lost_count,
+  obstacle, obstacle_text, older_rows_operations, older_rows_removed, output, output_earlier_count, output_matched_count,
+  output_surplus_count, output_unchecked_count, output_unmatched_count, partition, pending_count, position, position_ms,
+  query_id, readable_count, removed_count, repeated_count, restart_offset, shared_end_offset, skipped_end_offset,
+  start_offset, table_version, table_versions, table_written_ms, topic, topic_generation, topic_id, truncate_offset,
+  unchecked_count, unexpected_count, unmatched_dead_letter_count, waiting_since_ms]
 table silver.delivery_output: [cut_ms, due_offset, end_offset, group_id, output, partition, resume_offset, start_offset,
   topic, topic_id]
 table silver.delivery_range: [cause, effect, first_offset, group_id, is_exact, last_offset, operations, output,
   partition, record_count, topic, topic_generation]
+table silver.epoch_overlap: [crc, first_ms, is_sign, last_offset, offset, original_offset, previous_epoch, previous_ms,
+  previous_offset, producer_epoch, producer_id, repeated, replica_id, result]
 table silver.group_incident: [advances, copy, group_id, group_protocol, is_by_member, is_transactional, kind, next_ms,
   next_offset, offset, offsets_partition, partition, pauses, record_offset, removed_ms, reset_offset, since_ms,
   topic, turns, usual_pause_ms]
@@ -269,6 +281,8 @@ table silver.group_topic: [copy, count_reason, first_ms, group_id, initial_count
   partition_count, plain_commit_count, record_count, role, topic, transaction_count]
 table silver.lso: [copy, last_stable_offset, partition, pinned_from_offset, pinned_to_offset, producer_id, replica_id,
   run_number, topic]
+table silver.missing_send: [aborted_records, cause, first_line, gone_count, group_id, last_line, offset, origin,
+  other_count, output, partition, send_count, sent_ms, topic]
 table silver.owner: [append_ms, coordinator_partition, copy, earlier_transaction_count, is_current, leader_epoch,
   listed_partitions, producer_epoch, producer_id, start_ms, state, state_name, transaction_version, transactional_id,
   txn_timeout_ms]
