@@ -290,7 +290,7 @@ def _read_order(
         return ids.read_ranks(rule.by)
     if isinstance(rule, SameOrder) and not reading.is_target:
         groups, reasons = ids.hash(rule.per)
-        return groups[:, 0], reasons
+        return groups[:, 1], reasons
     return pa.nulls(count, pa.int64()), {}
 
 

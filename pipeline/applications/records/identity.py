@@ -1,6 +1,7 @@
 """Takes from records what `by` and `per` name, and hashes it with a key that is made for one run.
 
 A number, a text and a header with the same characters are the same id, so an id may change its format on the way.
+A hash has two halves. Ids are equal if both halves are, and alike (see `spellings`) if only the first ones are.
 """
 
 from __future__ import annotations
@@ -13,10 +14,12 @@ from functools import partial
 from hashlib import blake2b
 from typing import Any, NamedTuple
 from uuid import UUID
+from zlib import crc32
 
 import numpy as np
 
 from pipeline.applications.records.formats import Decode, Undecodable
+from pipeline.applications.records.spellings import format_number, loosen_all
 from pipeline.wire.arrays import Array
 from pipeline.wire.content import DIGEST_BYTES
 from pipeline.wire.errors import WireError
@@ -26,6 +29,7 @@ Reasons = dict[int, str]
 """Why a record has no id, by its row."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EXACT_FLOATS = 2**53
+_BETWEEN_PARTS = b"\0"
 _DECODED_AT_ONCE = 64
 """With many decoded records in memory, Python's garbage collector takes as long as the decoding."""
 _DECODED_BYTES = 1 << 20
@@ -144,21 +148,27 @@ def rank_column(column: Sequence[object], part: str) -> Values:
 
 def _hash_parts(columns: Sequence[Values], identity: str, hash_key: bytes) -> Values:
     reasons = {row: why for column in columns for row, why in column.reasons.items()}
-    ids = columns[0].values
-    if columns[1:]:
-        rows = zip(*(column.values for column in columns))
-        ids = [repr(parts).encode() if any(parts) else b"" for parts in rows]
-    if "." in identity and not all(ids):
+    parts = [[part or b"" for part in column.values] for column in columns]
+    ids, loose_ids = parts[0], loosen_all(parts[0])
+    if parts[1:]:
+        ids = list(map(_BETWEEN_PARTS.join, zip(*parts)))
+        loose_rows = zip(loose_ids, *map(loosen_all, parts[1:]))
+        loose_ids = [repr(row).encode() for row in loose_rows]
+    if "." in identity and not all(parts[0]):
         # Protobuf reads a text that was never set as an empty one.
-        reasons = {row: f"{identity} is empty" for row, id_ in enumerate(ids) if not id_} | reasons
+        empty = (row for row, own in enumerate(zip(*parts)) if not any(own))
+        reasons = dict.fromkeys(empty, f"{identity} is empty") | reasons
     # BLAKE2 allows no length extension, so the key may be a prefix. As a parameter it costs each id a further block.
     digests = []
     copy = blake2b(hash_key, digest_size=DIGEST_BYTES).copy
-    for event_id in ids:
+    for loose_id in loose_ids:
         hasher = copy()
-        hasher.update(event_id or b"")
+        hasher.update(loose_id)
         digests.append(hasher.digest())
-    return Values(np.frombuffer(b"".join(digests), "<i8").reshape(-1, 2), reasons)
+    hashes = np.frombuffer(bytearray().join(digests), "<i8").reshape(-1, 2)
+    # A checksum is enough here, because it only has to tell the few spellings of one loose form apart.
+    hashes[:, 1] ^= np.fromiter(map(crc32, ids), np.int64, len(ids))
+    return Values(hashes, reasons)
 
 
 def _convert(column: Values, function: Callable[[Any], object]) -> Values:
@@ -212,8 +222,7 @@ def _format_value(part: str, value: Any) -> bytes:
     if isinstance(value, bytes):
         return value
     if isinstance(value, Decimal) or (isinstance(value, float) and abs(value) < _EXACT_FLOATS):
-        digits = f"{Decimal(str(value)):f}"
-        return (digits.rstrip("0").rstrip(".") if "." in digits else digits).encode()
+        return format_number(Decimal(str(value))).encode()
     if isinstance(value, date | time):
         return value.isoformat().encode()
     if hasattr(value, "ToDatetime"):  # google.protobuf.Timestamp

@@ -88,7 +88,7 @@ def _compare_order(events: DataFrame, task_count: int) -> DataFrame:
     has_source = "rule_kind = 'same_order' AND kind = 'in_order'"
     events = events.selectExpr(
         "*",
-        f"IF({has_source}, xxhash64(source.order_value, source.reading), hash_high) AS series",
+        f"IF({has_source}, xxhash64(source.order_value, source.reading), xxhash64(hash_high, hash_low)) AS series",
         f"IF({has_source}, source.offset, order_value) AS rank",
     )
     series = Window.partitionBy("series", "rule", "topic", "kind").orderBy("partition", "offset")

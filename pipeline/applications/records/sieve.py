@@ -1,6 +1,7 @@
 """Drops the ids that occur exactly as their rule expects, before the window functions see them.
 
 In a healthy topic these are nearly all. The sieve changes no result: the plan would give the same without it.
+It keeps all ids that are alike but not equal, because one of them may explain why another is missing.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from pyspark.sql.pandas.types import from_arrow_schema
 from pipeline.applications.records.events import BALANCED, EVENT, SOURCE, TARGET, Zone
 from pipeline.applications.records.fates import RecordFault
 from pipeline.applications.records.parcels import Batches, take_batches, unpack_parcels
+from pipeline.applications.records.spellings import find_mixed
 from pipeline.bronze.ingest.shares import send_to_shares
 from pipeline.wire.arrays import Array
 
@@ -44,6 +46,7 @@ def drop_balanced(events: Batches, keeps_first: bool = False) -> Batches:
     _, ids = np.unique(rows["hash_high"].fill_null(0).to_numpy(), return_inverse=True)
     weights = np.bincount(ids, rows["weight"].to_numpy())
     weights[ids[rows["remark"].is_valid().to_numpy()]] = 0
+    weights[find_mixed(ids, rows["hash_low"].fill_null(0).to_numpy())] = 0
     is_kept = weights != BALANCED
     if keeps_first:
         is_balanced = ~is_kept[ids]

@@ -1,6 +1,7 @@
 """Counts and drops the ids about which there is nothing to decide, before Spark's join sees them.
 
 These are the sends that arrived once, at the offset that they were told if any, and the single records of no send.
+It keeps all ids that are alike but not equal, because one of them may explain why another is missing.
 The sieve changes no result. Tests: `tests/applications/sends/test_send_sieve.py`.
 """
 
@@ -17,6 +18,7 @@ from pyspark.sql.pandas.types import from_arrow_schema
 from pipeline.applications.records.events import EVENT
 from pipeline.applications.records.parcels import Batches, take_batches, unpack_parcels
 from pipeline.applications.records.sieve import MAX_HELD_EVENTS
+from pipeline.applications.records.spellings import find_mixed
 from pipeline.applications.sends.file_values import ACKNOWLEDGED
 from pipeline.applications.sends.hashing import SEND
 from pipeline.bronze.ingest.shares import send_to_shares
@@ -51,12 +53,15 @@ def drop_plain_ids(events: Batches) -> Batches:
         pa.Table.from_batches([rows for rows in held if rows.schema == schema], schema)
         for schema in (SEND, RECORD)
     )
-    hashes = np.concatenate([side["hash_high"].fill_null(0) for side in (sends, records)])
-    distinct, ids = np.unique(hashes, return_inverse=True)
+    hash_high, hash_low = (
+        np.concatenate([side[name].fill_null(0) for side in (sends, records)])
+        for name in ("hash_high", "hash_low")
+    )
+    distinct, ids = np.unique(hash_high, return_inverse=True)
     send_ids, record_ids = np.split(ids, [len(sends)])
     send_counts, send_rows = _index_rows(send_ids, len(distinct))
     record_counts, record_rows = _index_rows(record_ids, len(distinct))
-    has_one_copy = record_counts == 1
+    has_one_copy = (record_counts == 1) & ~find_mixed(ids, hash_low)
     has_one_copy[record_ids[~_are_readable(records)]] = False
     is_other = has_one_copy & (send_counts == 0)
 

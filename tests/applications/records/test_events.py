@@ -60,6 +60,8 @@ TOPICS = {
     "part-us": "b4 b5",
     "cleaned": "a1 b2 c-",
     "none": "",
+    "cased": "a1 A2",
+    "recased": "A2 a1",
 }
 ID = "by: value.id"
 CASES = [
@@ -132,6 +134,9 @@ CASES = [
     (f"ordered: topic: back, {ID}", "passed", {}),
     ("ordered: topic: swapped, by: header.id", "failed", {"reordered": 1}),
     ("ordered: topic: all, by: key", "unknown", "all-0@0"),
+    ("unique: topic: cased", "passed", {}),
+    (f"same_order: from: cased, to: recased, {ID}", "passed", {}),
+    (f"ordered: topic: recased, {ID}", "passed", {}),
 ]
 SPLIT = [f"fan_out: from: in, to: [all, rest], {ID}", "counts: part-*: 3"]
 SUITE = [

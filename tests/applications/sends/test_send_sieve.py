@@ -53,6 +53,7 @@ def sift(sends, records):
         ([{}], [{"is_tombstone": True}], (2, 0, 0)),
         ([], [{"remark": "it has no key"}], (1, 0, 0)),
         ([{}], [{"reading": 1}], (2, 0, 0)),
+        ([{"hash_low": 1}], [{"hash_low": 2}], (2, 0, 0)),
     ],
 )
 def test_only_a_plain_id_is_dropped(sends, records, result):
