@@ -26,7 +26,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from pipeline.applications.classes import OVERTAKEN
-from pipeline.applications.detectors.delivery import is_about_lost_sends
+from pipeline.applications.detectors import delivery
 from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.detector import Lifetime, Need, Repair
@@ -59,7 +59,7 @@ from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.finding import CRITICAL, INFO, Finding
 from pipeline.model.grouping import group_rows
-from pipeline.settings.applications import is_continued_by
+from pipeline.settings.applications import is_withdrawn_by
 from pipeline.silver.facts import Facts
 from pipeline.silver.truncations import TRUNCATIONS
 from schemas.codes import INTERNAL_TOPICS
@@ -128,7 +128,12 @@ class Comparison:
         self._run_id = run_id
         self.logs = PresentLogs(facts)
         self._truncations = list(facts.select(TRUNCATIONS))
-        proofs = map(self._remember_truncations, memory.proofs)
+        moves = delivery.find_moves(facts)
+        moved = (
+            replace(proof, finding=delivery.follow_move(moves, proof.finding))
+            for proof in memory.proofs
+        )
+        proofs = map(self._remember_truncations, moved)
         memory = memory._replace(proofs=[complete_records(self.logs, proof) for proof in proofs])
         self._memory = memory
         self._fates = find_fates(self.logs, memory.proofs)
@@ -410,7 +415,7 @@ class Comparison:
     def _has_other_declaration(self, proof: Proof) -> bool:
         if proof.declaration is None or (present := self._get_declaration(proof)) is None:
             return False
-        return not is_continued_by(proof.declaration, present)
+        return is_withdrawn_by(proof.declaration, present)
 
     def _lacks_declaration(self, proof: Proof) -> bool:
         return bool(proof.declaration) and self._get_declaration(proof) is None
@@ -426,7 +431,7 @@ class Comparison:
             and proof.declaration
             and self._get_declaration(proof) not in (None, proof.declaration)
         ):
-            return EndReason.DECLARATION_CHANGED  # An addition to it may explain the records.
+            return EndReason.DECLARATION_CHANGED  # The new settings may explain the records.
         if self._is_present(proof):
             return EndReason.REPAIRED if proof.finding_id in repaired_ids else None
         return fate if isinstance(fate, EndReason) else None
@@ -449,11 +454,13 @@ class Comparison:
         return repairs.has_checked_group(self.logs, proof, self._unmet_needs)
 
     def _is_present(self, proof: Proof) -> bool:
-        """A hang, a wrong store, a wrong setting and a lost send outlive the records that showed them."""
+        """A hang, a wrong store or setting, a lost send and a missing row outlive the records that showed them."""
         fate = self._fates[proof.finding_id]
         is_hang = proof.lifetime == ENDS_WITH_MARKER and proof.is_serious
         outlives = (
-            is_hang or isinstance(proof.lifetime, Repair) or is_about_lost_sends(proof.finding)
+            is_hang
+            or isinstance(proof.lifetime, Repair)
+            or delivery.outlives_records(self._facts.config, proof.finding, proof.declaration)
         )
         return fate is Presence.PRESENT or (fate is EndReason.RECORDS_GONE and outlives)
 

@@ -43,10 +43,14 @@ from schemas.codes import INTERNAL_TOPICS
 _MAX_OUTPUTS = 1_000_000
 """With this limit, no product with a number of records overflows."""
 _NOT_COMPARED = {"max_delay", "max_pause", "delivery", "deletes"}
-"""The settings that can change without ending the nights and the proofs of a pipeline."""
+"""The settings that can change without a new start of a pipeline's nights."""
+_OF_ONE_SOURCE = {"table", "query", "file", "before"}
+"""The same for the settings of `sent`. A producer may write a new file each day."""
 _ADDITIONS = ("dead_letters", "starts", "version")
-"""These can be added without that. Changing or removing one ends what was found with it."""
+"""These can be added without a new start, but not changed or removed."""
 _BEFORE_ADDITION = " +"
+_COMPARISON = re.compile(r"[0-9a-f]{16}(?P<promise>[a-z_]*)(?:(?: \+|; )[0-9a-f]{16})*")
+"""What is stored of the pipelines of one application: hashes, and the suffix of `format_declaration`."""
 _OF_PRODUCER = {
     *("producer", "sent", "outputs", "by", "max_delay", "max_pause", "delivery", "tombstones"),
     *("deduplicates", "starts", "outputs_per_input"),
@@ -498,9 +502,9 @@ class DeclaredApplication(WithoutBlanks):
     @property
     def fingerprint(self) -> str:
         """Changes with the settings that say what is compared."""
-        return _hash_text(
-            self._as_kafka_key().model_dump_json(exclude={*_NOT_COMPARED, *_ADDITIONS})
-        )
+        left_out: dict[str, Any] = dict.fromkeys((*_NOT_COMPARED, *_ADDITIONS), True)
+        left_out["sent"] = _OF_ONE_SOURCE
+        return _hash_text(self._as_kafka_key().model_dump_json(exclude=left_out))
 
     def _as_kafka_key(self) -> DeclaredApplication:
         """Each run checks the keys of rows with offsets. So `by` can replace the column `key` without a new start."""
@@ -520,6 +524,20 @@ class DeclaredApplication(WithoutBlanks):
         ]
         hashes = sorted(_hash_text(json.dumps(addition)) for addition in additions)
         return _BEFORE_ADDITION.join([self.fingerprint + suffix, *hashes])
+
+    def has_given_up_start(self, stored: str) -> bool:
+        """Whether a stored declaration had `starts: earliest`, and this one does not."""
+        earliest = _hash_text(json.dumps(("starts", "earliest")))
+        return self.starts != "earliest" and earliest in stored.split(_BEFORE_ADDITION)
+
+    def move_to(self, other: DeclaredApplication) -> DeclaredApplication:
+        """Returns it with the places of the checkpoint and the tables of a declaration that has as many."""
+        tables = tuple(
+            own.model_copy(update={"table": theirs.table})
+            for own, theirs in zip(self.tables, other.tables, strict=True)
+        )
+        outputs = tables[0] if isinstance(other.outputs, TableOutput) else tables or self.outputs
+        return self.model_copy(update={"checkpoint": other.checkpoint, "outputs": outputs})
 
     @property
     def has_offset_columns(self) -> bool:
@@ -584,6 +602,16 @@ def _hash_text(text: str) -> str:
 def is_continued_by(stored: str, present: str) -> bool:
     """Whether a declaration is the stored one, with or without further additions."""
     return set(stored.split(_BEFORE_ADDITION)) <= set(present.split(_BEFORE_ADDITION))
+
+
+def is_withdrawn_by(stored: str, present: str) -> bool:
+    """Whether the settings no longer promise what a finding has broken.
+
+    A pipeline or a producer is known by its application and its output. Its other settings only say how records are
+    compared, so a run has to compare the finding's records again.
+    """
+    before, now = map(_COMPARISON.fullmatch, (stored, present))
+    return before["promise"] != now["promise"] if before and now else stored != present
 
 
 def name_stored_application(entry: Mapping[str, Any]) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -10,15 +11,26 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.due.logs import Log, PipelineLogs
+from pipeline.applications.delivery.lake.table_history import read_table_id
+from pipeline.bronze.inputs.spark_checkpoint import UnreadableCheckpoint, read_checkpoint
 from pipeline.model.delivery import ComparedRange, Delivery
 from pipeline.model.keys import Partition
 from pipeline.model.query import build_row
+from pipeline.model.summary import parse_summary
 from pipeline.replay.log_coverage import ALWAYS
-from pipeline.settings.applications import DeclaredApplication, is_continued_by
+from pipeline.settings.applications import (
+    DeclaredApplication,
+    is_continued_by,
+    read_stored_application,
+)
 from pipeline.silver.run import ActiveRun
+from pipeline.storage.tables.run_tables import RunTables
 from pipeline.storage.tables.spark_reader import make_local_frame, to_frame
 from schemas.delivery import DELIVERY, DELIVERY_OUTPUT
 from schemas.table import Table
+
+TableIds = Sequence[str | None]
+"""For each table of a pipeline, see `read_table_id`."""
 
 
 class OutputState(NamedTuple):
@@ -40,9 +52,13 @@ class EarlierRun(NamedTuple):
     """`inputs` and `outputs` have only the partitions whose offsets still mean the same records.
 
     Attributes:
-        is_complete: That run has checked everything.
+        is_complete: That run has checked everything, and in the same tables.
         recreated_topics: The inputs that have another topic id now.
         first_partition_counts: By input topic, see `silver.delivery`.
+        table_ids: Those that the declared tables have now.
+        has_other_table: One of these differs from the id that the run has stored.
+        stored_key: The `group_id` and `output` of that run's rows. They differ if the pipeline has moved.
+        former_key: The same for the last run that compared the pipeline by any settings.
     """
 
     run_id: str | None
@@ -53,6 +69,10 @@ class EarlierRun(NamedTuple):
     is_complete: bool = False
     recreated_topics: frozenset[str] = frozenset()
     first_partition_counts: Mapping[str, int] = MappingProxyType({})
+    table_ids: TableIds = ()
+    has_other_table: bool = False
+    stored_key: tuple[str, str] | None = None
+    former_key: tuple[str, str] | None = None
 
     @property
     def is_before_1_5(self) -> bool:
@@ -93,9 +113,10 @@ class EarlierRun(NamedTuple):
         if self.run_id is None:
             return make_local_frame(run.spark, [], table.ddl())
         rows = to_frame(run.spark, run.tables.open_other(self.run_id).scan(table))
+        group_id, output = self.stored_key or entry.key
         return rows.where(
-            (F.col("group_id") == entry.name) & (F.col("output") == entry.output_name)
-        )
+            (F.col("group_id") == group_id) & (F.col("output") == output)
+        ).withColumns({"group_id": F.lit(entry.name), "output": F.lit(entry.output_name)})
 
     @property
     def has_truncated_input(self) -> bool:
@@ -112,40 +133,123 @@ class EarlierRun(NamedTuple):
 
 
 def find_earlier_run(run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplication) -> EarlierRun:
-    """Passes over the runs that had another declaration, a newer copy, or no result."""
-    only = {"group_id": [entry.name], "output": [entry.output_name]}
+    """Passes over the runs that had a newer copy or no result, or that compared a pipeline by other settings.
+
+    The findings of those runs stay open in `gold.proof`. A producer continues with any settings, because only its
+    rows of `silver.missing_send` say which sends were lost.
+    """
+    table_ids = [read_table_id(run.spark, table) for table in entry.tables]
+    former_key = None
     for stored in reversed(run.earlier_runs):
         tables = run.tables.open_other(stored["run_id"])
-        rows = [build_row(Delivery, row) for row in tables.read(DELIVERY, only=only).to_pylist()]
-        has_result = any(row.arrived_count is not None for row in rows)
-        if not has_result:
+        rows = _read_results(tables, _select(entry.key))
+        rows = rows or _find_moved(run, tables, entry, table_ids)
+        if not rows or rows[0].copied_ms > logs.copied_ms:
             continue
-        is_same = is_continued_by(rows[0].declaration, entry.format_declaration())
-        if not is_same or rows[0].copied_ms > logs.copied_ms:
-            continue
-        states = [OutputState(**row) for row in tables.read(DELIVERY_OUTPUT, only=only).to_pylist()]
-        all_inputs = {Partition(row.topic or "", row.partition or 0): row for row in rows}
-        recreated = frozenset(
-            key.topic
-            for key, row in all_inputs.items()
-            if (log := logs.get(key)) and not log.continues(row.topic_id, 0)
-        )
-        inputs = _keep_continued(logs, [row for row in rows if row.topic not in recreated])
-        return EarlierRun(
-            run_id=tables.run_id,
-            copied_ms=rows[0].copied_ms,
-            inputs=inputs,
-            outputs=_keep_continued(logs, states),
-            is_complete=not any(row.obstacle for row in rows),
-            all_inputs=all_inputs,
-            recreated_topics=recreated,
-            first_partition_counts={
-                key.topic: row.first_partition_count
-                for key, row in inputs.items()
-                if row.first_partition_count
-            },
-        )
-    return EarlierRun(None, 0, {}, {}, {})
+        key = rows[0].group_id, rows[0].output
+        former_key = former_key or key
+        declaration = _restate(rows[0], stored["summary"], entry)
+        rows = [
+            row._replace(group_id=entry.name, output=entry.output_name, declaration=declaration)
+            for row in rows
+        ]
+        states = [
+            OutputState(**row)
+            for row in tables.read(DELIVERY_OUTPUT, only=_select(key)).to_pylist()
+        ]
+        if not is_continued_by(declaration, entry.format_declaration()):
+            if not entry.producer:
+                continue
+            rows = list(map(_keep_only_losses, rows))
+            states = [state._replace(resume_offset=0, due_offset=0) for state in states]
+        earlier = _continue_from(logs, rows, states, table_ids)
+        return earlier._replace(run_id=tables.run_id, stored_key=key, former_key=former_key)
+    return EarlierRun(None, 0, {}, {}, {}, table_ids=table_ids, former_key=former_key)
+
+
+def _select(key: tuple[str, str]) -> dict[str, list[str]]:
+    return {"group_id": [key[0]], "output": [key[1]]}
+
+
+def _read_results(tables: RunTables, only: Mapping[str, list[str]]) -> list[Delivery]:
+    """Returns no rows if the run has compared nothing."""
+    rows = [build_row(Delivery, row) for row in tables.read(DELIVERY, only=only).to_pylist()]
+    return rows if any(row.arrived_count is not None for row in rows) else []
+
+
+def _find_moved(
+    run: ActiveRun, tables: RunTables, entry: DeclaredApplication, table_ids: TableIds
+) -> list[Delivery]:
+    """Returns the rows of a pipeline that is no longer declared, and had the same checkpoint and tables elsewhere."""
+    has_ids = bool(table_ids) and all(table_ids)
+    if not (has_ids or entry.checkpoint):
+        return []
+    query_id = None
+    if entry.checkpoint and entry.checkpoint.target:
+        with suppress(UnreadableCheckpoint):  # The detector `spark_checkpoint` reports that.
+            query_id = read_checkpoint(entry.checkpoint.target).query_id
+    declared = {other.key for other in run.config.pipelines}
+    for row in _read_results(tables, {"group_id": [entry.name]} if entry.group else {}):
+        is_same_owner = row.group_id == entry.name or (query_id and row.query_id == query_id)
+        is_same_output = row.output == entry.output_name or (has_ids and row.table_ids == table_ids)
+        if is_same_owner and is_same_output and (row.group_id, row.output) not in declared:
+            return _read_results(tables, _select((row.group_id, row.output)))
+    return []
+
+
+def _restate(row: Delivery, summary: str, entry: DeclaredApplication) -> str:
+    """Returns what the earlier run would store for its declaration now.
+
+    Its hash holds the former place of a pipeline that has moved. Up to release 2.0, it also holds the source of sends.
+    """
+    key = row.group_id, row.output
+    if key != entry.key or (entry.producer and row.declaration != entry.format_declaration()):
+        for stored in parse_summary(summary).get("declared_applications", ()):
+            if (former := read_stored_application(stored)).key == key:
+                return former.move_to(entry).format_declaration()
+    return row.declaration
+
+
+def _keep_only_losses(row: Delivery) -> Delivery:
+    """What has arrived or was repeated by one id says nothing about another."""
+    return row._replace(
+        arrived_count=0,
+        repeated_count=0,
+        aborted_count=0,
+        decided_start_ms=None,
+        decided_end_ms=None,
+    )
+
+
+def _continue_from(
+    logs: PipelineLogs, rows: list[Delivery], states: list[OutputState], table_ids: TableIds
+) -> EarlierRun:
+    all_inputs = {Partition(row.topic or "", row.partition or 0): row for row in rows}
+    recreated = frozenset(
+        key.topic
+        for key, row in all_inputs.items()
+        if (log := logs.get(key)) and not log.continues(row.topic_id, 0)
+    )
+    inputs = _keep_continued(logs, [row for row in rows if row.topic not in recreated])
+    has_other_table = any(
+        before and now and before != now for before, now in zip(rows[0].table_ids or (), table_ids)
+    )
+    return EarlierRun(
+        run_id=None,
+        copied_ms=rows[0].copied_ms,
+        inputs=inputs,
+        outputs=_keep_continued(logs, states),
+        is_complete=not (has_other_table or any(row.obstacle for row in rows)),
+        all_inputs=all_inputs,
+        recreated_topics=recreated,
+        first_partition_counts={
+            key.topic: row.first_partition_count
+            for key, row in inputs.items()
+            if row.first_partition_count
+        },
+        table_ids=table_ids,
+        has_other_table=has_other_table,
+    )
 
 
 def _keep_continued[Row: (Delivery, OutputState)](

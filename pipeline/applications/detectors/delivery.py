@@ -10,7 +10,8 @@ and topic. Missing records that differ in severity or certainty get separate one
   its id, the finding names that transaction, and why it was aborted.
 * `removed`: A record had arrived in a table, and
   [its rows are gone](../reference/pipeline-tables.md#why-a-row-is-missing). This is minor after
-  a DELETE with a condition or a MERGE. With `deletes: allowed`, such rows are only counted.
+  a DELETE with a condition or a MERGE. With `deletes: allowed`, such rows are only counted. If another table has taken
+  the place of the one that had records which have left Kafka, the finding is unproven, and the verdict is unknown.
 * `repeated`: A record has more outputs than declared. With `delivery: at_least_once`, this is only a note.
 * `aborted`: A record of an aborted transaction is in the output.
 * `unexpected`: An output belongs to no input record.
@@ -38,12 +39,13 @@ topic.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter
+from typing import NamedTuple
 
 from pipeline.applications.consumers.classes import READS_UNCOMMITTED, SKIPPED
-from pipeline.applications.declared import pipeline_findings, send_findings
+from pipeline.applications.declared import pipeline_findings, replaced_tables, send_findings
 from pipeline.applications.declared.delivery_rows import STALLED_NAME, list_ranges, list_rows
 from pipeline.applications.declared.missing_records import DELETABLE
 from pipeline.applications.declared.pipeline_findings import OLDER_ROWS
@@ -67,8 +69,9 @@ from pipeline.model.delivery import Delivery
 from pipeline.model.finding import INFO, MAJOR, MINOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.premises import Premise
+from pipeline.model.query import Query
 from pipeline.model.text import format_count, plural, sanitise
-from pipeline.settings.applications import DeclaredApplication
+from pipeline.settings.applications import DeclaredApplication, is_continued_by
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
 from schemas.gold import Effect
@@ -147,6 +150,19 @@ _SAME_FAULT = ((READS_UNCOMMITTED, ABORTED), (SKIPPED, LOST))
 """The classes of `consumer_history` that show the cause of one of these."""
 
 
+class _OutputStart(NamedTuple):
+    topic: str
+    partition: int
+    start_offset: int
+
+
+_OUTPUT_STARTS = Query(
+    _OutputStart,
+    "SELECT topic, partition, max(start_offset) AS start_offset FROM {delivery_output} GROUP BY ALL",
+    needs=("delivery_output",),
+)
+
+
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields the findings of all pipelines.
 
@@ -182,9 +198,81 @@ def is_about_lost_sends(finding: Finding) -> bool:
     return finding.is_of(LOST) and is_about_producer(finding)
 
 
+def find_moves(facts: Facts) -> dict[tuple[str, ...], DeclaredApplication]:
+    """Returns the pipelines whose checkpoint or table has moved since the last run, by their former names."""
+    return {
+        tuple(row.former_names): entry
+        for entry in facts.config.pipelines
+        for row in list_rows(facts, entry)
+        if row.former_names
+    }
+
+
+def follow_move(moves: Mapping[tuple[str, ...], DeclaredApplication], finding: Finding) -> Finding:
+    """Gives an earlier finding the present names of its pipeline. It keeps its id."""
+    for (group_id, output), entry in moves.items():
+        if finding.group_id != sanitise(group_id):
+            continue
+        if finding.code != CODE:
+            return replace(finding, group_id=sanitise(entry.name))
+        if finding.instance_names[:1] == (output,):
+            names = (entry.output_name, *finding.instance_names[1:])
+            return replace(finding, group_id=sanitise(entry.name), instance_names=names)
+    return finding
+
+
+def is_compared_otherwise(config: Config, finding: Finding, declaration: str | None) -> bool:
+    """Takes the declaration that an earlier finding has broken. Its pipeline has begun anew if that has changed."""
+    if finding.code != CODE or not declaration:
+        return False
+    present = _format_declaration(config, finding)
+    return bool(present) and not is_continued_by(declaration, present or "")
+
+
+def outlives_records(config: Config, finding: Finding, declaration: str | None) -> bool:
+    """Whether a finding lasts after its records have left Kafka, although no run finds it again.
+
+    With the same settings, each run finds the missing rows of a table again.
+    """
+    if finding.is_of(LOST, REMOVED) and is_compared_otherwise(config, finding, declaration):
+        entry = _find_entry(config, finding)
+        if entry and entry.tables:
+            return True
+    return is_about_lost_sends(finding)
+
+
+def has_compared_again(facts: Facts, finding: Finding, declaration: str) -> bool:
+    """Whether the run has checked the records of a finding that `is_compared_otherwise`."""
+    entry = _find_entry(facts.config, finding)
+    assert entry
+    if finding.is_of(STALLED) or is_about_lost_sends(finding):
+        return _is_repaired(facts, finding)
+    rows = list_rows(facts, entry)
+    if any(row.obstacle for row in rows):
+        return False
+    if not finding.ranges:
+        return finding.is_of(UNEXPECTED) and _is_repaired(facts, finding)
+    if finding.topic in entry.output_topics:
+        return _has_matched_outputs(facts, rows, finding)
+    start = "covered_offset" if entry.has_given_up_start(declaration) else "compared_offset"
+    return _covers_ranges(rows, finding, attrgetter(start))
+
+
+def _has_matched_outputs(facts: Facts, rows: Sequence[Delivery], finding: Finding) -> bool:
+    """Whether the output still has the finding's records, and none of them can belong to input that is gone."""
+    starts = {(log.topic, log.partition): log.start_offset for log in facts.select(_OUTPUT_STARTS)}
+    if any(
+        span.first_offset < starts.get((span.topic, span.partition), span.last_offset + 1)
+        for span in finding.ranges
+    ):
+        return False
+    has_all_input = all(row.compared_offset == 0 for row in rows)
+    return has_all_input or not (rows[0].output_unmatched_count or rows[0].output_earlier_count)
+
+
 def _drop_origin(finding: Finding) -> tuple[str, ...]:
     """A finding with ranges has its output, the parts of its `Variant`, and then its origin."""
-    if OLDER_ROWS in finding.instance_names[1:]:
+    if OLDER_ROWS in finding.instance_names[1:] or replaced_tables.is_about_one(finding):
         return finding.instance_names
     return finding.instance_names[:-1] or finding.instance_names
 
@@ -198,6 +286,7 @@ def _find_faults(facts: Facts) -> Iterator[Finding]:
             yield from send_findings.find_surplus(entry, rows[0], spans)
         else:
             yield from pipeline_findings.find_faults(facts, entry, rows, ranges[entry.key])
+            yield from replaced_tables.find_replacement(entry, rows[0])
 
 
 def _find_entry(config: Config, finding: Finding) -> DeclaredApplication | None:
@@ -227,7 +316,7 @@ def _is_repaired(facts: Facts, finding: Finding) -> bool:
     rows = list_rows(facts, entry) if entry else []
     if entry and entry.producer and finding.is_of(LOST) and not finding.assumes:
         return send_findings.has_arrived(facts, entry, finding)
-    if not entry or any(row.obstacle for row in rows):
+    if not entry or any(row.obstacle for row in rows) or replaced_tables.is_about_one(finding):
         return False
     if entry.producer:
         return finding.is_of(STALLED, LOST)

@@ -13,6 +13,7 @@ from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect import mixed_epochs
 from pipeline.detect.common.detector import DoubtRule, Lifetime, Repair
 from pipeline.gold.certainty.decision import is_outweighed
+from pipeline.gold.finding_ids import compute_finding_id
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.proof import WITHOUT_FILES, InputKind, LastCount, Proof
 from pipeline.gold.proofs.records import is_about_group_records, locate_records
@@ -81,7 +82,7 @@ def keep_earlier_ids(findings: list[Finding], earlier: Mapping[str, Proof]) -> I
         key: proof.finding
         for proof in earlier.values()
         if proof.finding_id not in ids
-        and proof.is_proven
+        and (proof.is_proven or proof.finding.producer_id is None)
         and (key := _identify_fault(proof.finding))
     }
     for finding in findings:
@@ -100,7 +101,9 @@ def keep_earlier_ids(findings: list[Finding], earlier: Mapping[str, Proof]) -> I
 def _identify_fault(finding: Finding) -> Hashable | None:
     """The key leaves out the transactional id, which the logs forget when it expires."""
     if finding.producer_id is None or finding.first_offset is None:
-        return None
+        # After a table or a checkpoint has moved, the stored id is no longer this one.
+        is_of_application = get_detector(finding.code).is_about_applications
+        return compute_finding_id(finding) if is_of_application else None
     key = get_class(finding).identity.get_fault_key(finding)
     return key or (finding.code, finding.label, get_place(finding))
 

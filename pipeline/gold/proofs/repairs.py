@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from pipeline.applications.counting.profiles import read_profiles
-from pipeline.applications.detectors import declared_application
+from pipeline.applications.detectors import declared_application, delivery
 from pipeline.bronze.coverage.fetches.fetched_copies import is_fetched
 from pipeline.detect import served_offset, visibility
 from pipeline.detect.common.detector import Lifetime, Repair
@@ -52,6 +52,8 @@ def _is_repaired(logs: PresentLogs, proof: Proof) -> bool:
     finding = proof.finding
     if finding.code == visibility.DETECTOR.code and is_fetched(facts.plan):
         return False  # A fetch does not see the file, and need not have asked for these records.
+    if delivery.is_compared_otherwise(facts.config, finding, proof.declaration):
+        return delivery.has_compared_again(facts, finding, proof.declaration or "")
     if is_checked := get_detector(finding.code).lifecycle.is_repaired:
         return is_checked(facts, finding)
     if isinstance(proof.lifetime, Repair):

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from pipeline.applications.classes import SKIPPED_DELETED_INPUT
+from pipeline.applications.detectors import delivery
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.detect.common.detector import DoubtRule
 from pipeline.gold.certainty.advice import advise_settling
@@ -27,6 +28,10 @@ from pipeline.settings.applications import (
 )
 from schemas import gold
 
+_MAY_LACK_ROWS = (
+    "the table of {group} may have lost rows that had arrived. See finding {id}, and accept it if that is intended or "
+    "repaired"
+)
 _DOUBTS = {
     DoubtRule.OTHER_COUNT: (
         DoubtKind.UNPROVEN_COUNT,
@@ -64,15 +69,18 @@ def apply_doubt_rules(
     `declarations` are those that the audit had, as its summary stores them.
     """
     by_group = group_rows(declarations, lambda entry: sanitise(name_stored_application(entry)))
-    doubts: dict[tuple[str | None, DoubtRule], Doubt] = {}
+    doubts: dict[tuple[str | None, DoubtRule | None], Doubt] = {}
     for finding in findings:
         rule = get_class(finding).gate.prevents_pass
         group = finding.group_id
         subject = group or finding.partition_name
-        if rule is None or finding.status not in gold.CURRENT or (subject, rule) in doubts:
+        if finding.status not in gold.CURRENT or (subject, rule) in doubts:
             continue
+        if finding.is_of(delivery.REMOVED):
+            message = _MAY_LACK_ROWS.format(group=group, id=finding.finding_id[:12])
+            doubts[subject, rule] = make_finding_doubt(DoubtKind.UNPROVEN_FAULT, message, finding)
         declared = map(read_stored_application, by_group[group] if group else ())
-        if _holds(rule, finding, declared):
+        if rule and _holds(rule, finding, declared):
             doubts[subject, rule] = _describe(rule, finding)
     return list(doubts.values())
 

@@ -17,6 +17,7 @@ from pipeline.applications.delivery.excuses import excuse_losses, may_have_excus
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.lake.missing_rows import explain_missing_rows
 from pipeline.applications.delivery.lake.older_rows import OlderRows, check_older_rows
+from pipeline.applications.delivery.lake.table_identity import add_identity
 from pipeline.applications.delivery.lake.tables import WrongTable, are_pinned
 from pipeline.applications.delivery.obstacles import NotComparable
 from pipeline.applications.delivery.results import ranges
@@ -305,6 +306,7 @@ class _Stage:
                 is_log_unread=own in self._with_unread_log,
                 older_rows=self._older_rows[own],
             )
+            own_rows = add_identity(own, own_rows)
             own_rows = add_aborted_outputs(self._run, own, own_rows, self._hash_key)
             rows += add_doubts(own.windows, own_rows, self._failed_trials[own.windows.entry.key])
         self._run.write_rows(list(map(attrgetter(*DELIVERY.names), rows)), DELIVERY)
@@ -327,7 +329,12 @@ class _Stage:
         for run_id, judgements in by_run.items():
             if run_id and (scan := run.tables.open_other(run_id).scan(DELIVERY_RANGE)).files:
                 parts = [part for own in judgements for part in own.list_carried()]
-                earlier = to_frame(run.spark, scan)
+                moved = [
+                    own.earlier.read(run, own.entry, DELIVERY_RANGE)
+                    for own in map(attrgetter("windows"), judgements)
+                    if own.earlier.stored_key != own.entry.key
+                ]
+                earlier = unite([to_frame(run.spark, scan), *moved])
                 self._ranges.append(ranges.select_carried(earlier, parts))
                 if recounted := [part for own in judgements for part in own.list_recounted()]:
                     self._missing_before |= ranges.count_missing_from(earlier, recounted)

@@ -55,12 +55,12 @@ def check_older_rows(
     """Returns None if the comparison itself would notice any removal. Raises `WrongTable`."""
     windows = judgement.windows
     earlier = _recall(windows)
-    if not (earlier or _has_older_rows(windows)):
+    if not (earlier or has_older_rows(windows)):
         return None
     total = earlier or OlderRows()
     versions = windows.earlier.decided_versions
     has_foreign_ids = windows.entry.compares_ids and not judgement.is_only_writer
-    if versions is None or judgement.doubt or has_foreign_ids:
+    if versions is None or judgement.doubt or has_foreign_ids or windows.earlier.has_other_table:
         return total
     is_outdated = any(map(has_outdated_causes, windows.earlier.all_inputs.values()))
     if is_outdated and is_replacement_refuted(
@@ -95,7 +95,7 @@ def _recall(windows: PipelineWindows) -> OlderRows | None:
     return max(stored, key=attrgetter("row_count"), default=None)
 
 
-def _has_older_rows(windows: PipelineWindows) -> bool:
+def has_older_rows(windows: PipelineWindows) -> bool:
     """Whether records have left Kafka that the pipeline had read by an earlier run."""
     entry = windows.entry
     if not (windows.tables and (entry.by or entry.upserts)):

@@ -11,11 +11,13 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import NamedTuple
 
-from pyspark.sql import DataFrame, Row
+from pyspark.sql import DataFrame, Row, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.lake.delta_log import describe_commits, read_commit_files
 from pipeline.applications.delivery.lake.tables import OpenedTable, WrongTable, explain_failure
+from pipeline.settings.applications import TableOutput
+from pipeline.settings.values import quote_name, quote_parts
 from schemas.delivery import MissingCause
 
 Versions = Sequence[int | None]
@@ -142,6 +144,20 @@ class TableHistory(NamedTuple):
     def is_complete_after(self, versions: Versions | None) -> bool:
         """Whether it shows all that has happened after these versions, or else since the rows were written."""
         return self.has_all_tables and not any(gap.follows(versions) for gap in self.gaps)
+
+
+def read_table_id(spark: SparkSession, output: TableOutput) -> str | None:
+    """Returns the id that a Delta table got when it was created, and keeps when its folder is moved or copied.
+
+    It is None for any other table. If a table cannot be read, `open_table` says why.
+    """
+    if output.table is None or (target := output.table.target) is None:
+        return None
+    with suppress(WrongTable, ValueError), explain_failure(output.table):
+        name = f"delta.{quote_name(target)}" if "/" in target else quote_parts(target)
+        table_id: str | None = spark.sql(f"DESCRIBE DETAIL {name}").collect()[0]["id"]
+        return table_id
+    return None
 
 
 def has_gone_back(tables: Sequence[OpenedTable], versions: Versions) -> bool:
