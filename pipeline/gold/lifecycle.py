@@ -457,10 +457,13 @@ class Comparison:
         """A hang, a wrong store or setting, a lost send and a missing row outlive the records that showed them."""
         fate = self._fates[proof.finding_id]
         is_hang = proof.lifetime == ENDS_WITH_MARKER and proof.is_serious
+        has_begun_anew = proof.finding.proven_by == self._run_id or delivery.is_compared_otherwise(
+            self._facts.config, proof.finding, proof.declaration
+        )
         outlives = (
             is_hang
             or isinstance(proof.lifetime, Repair)
-            or delivery.outlives_records(self._facts.config, proof.finding, proof.declaration)
+            or delivery.outlives_records(proof.finding, has_begun_anew=has_begun_anew)
         )
         return fate is Presence.PRESENT or (fate is EndReason.RECORDS_GONE and outlives)
 

@@ -61,7 +61,7 @@ REPORTS = RunFolders(
 )
 STEPS = RunFolders(
     unfinished.STEPS,
-    re.compile(r"(ingest|replay)\.json|state\.json\.gz"),
+    re.compile(r"(ingest|replay|replaced)\.json|state\.json\.gz"),
     record="ingest.json",
     record_key="state_checksum",
 )

@@ -14,6 +14,7 @@ from pipeline.model.errors import UnknownCluster, UsageError
 from pipeline.model.summary import parse_summary
 from pipeline.replay.pseudonyms import Pseudonyms
 from pipeline.run import expiry
+from pipeline.run.nights.replaced_reads import note_replaced_night
 from pipeline.run.run_folders import check_run_name
 from pipeline.run.run_name import run_name
 from pipeline.run.steps import handover
@@ -69,6 +70,7 @@ def start_run(step: AuditStep) -> StartedRun:
     )
     size = sum(file.size for file in plan.files)
     step.begin_stage(f"reading {len(plan.files)} files, {math.ceil(size / 2**20)} MiB", size)
+    note_replaced_night(config.output, step.history, origin)
     handover.forget_ingest(config.output, origin.run_id)
     withdraw_result(step, origin)
     if config.incremental and config.stage == "audit":  # A later step may still change `keep_runs`.

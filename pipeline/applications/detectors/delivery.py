@@ -229,16 +229,12 @@ def is_compared_otherwise(config: Config, finding: Finding, declaration: str | N
     return bool(present) and not is_continued_by(declaration, present or "")
 
 
-def outlives_records(config: Config, finding: Finding, declaration: str | None) -> bool:
+def outlives_records(finding: Finding, *, has_begun_anew: bool) -> bool:
     """Whether a finding lasts after its records have left Kafka, although no run finds it again.
 
-    With the same settings, each run finds the missing rows of a table again.
+    A run takes over the missing records of a pipeline, unless it cannot continue from the run that found them.
     """
-    if finding.is_of(LOST, REMOVED) and is_compared_otherwise(config, finding, declaration):
-        entry = _find_entry(config, finding)
-        if entry and entry.tables:
-            return True
-    return is_about_lost_sends(finding)
+    return is_about_lost_sends(finding) or (has_begun_anew and finding.is_of(LOST, REMOVED))
 
 
 def has_compared_again(facts: Facts, finding: Finding, declaration: str) -> bool:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
@@ -30,6 +31,14 @@ class LastRead(NamedTuple):
     run_id: str
     as_of_ms: int
     topic_id: str | None
+    end_offset: int
+
+
+class ReplacedRead(NamedTuple):
+    """The offsets of a partition that were read by the nights which a run of the same name has replaced."""
+
+    topic_id: str | None
+    start_offset: int
     end_offset: int
 
 
@@ -108,33 +117,37 @@ def find_gaps(
     earlier_runs: Runs,
     reads: Mapping[TopicPartition, LastRead],
     log_starts: Mapping[ReplicaFacts, int],
+    replaced: Mapping[TopicPartition, ReplacedRead] = MappingProxyType({}),
 ) -> dict[int, tuple[int, int]]:
     """Returns by replica id the offsets that left the log before any run had read them. The end is exclusive."""
     gaps = {}
     replicas = {}
     for replica, log_start in log_starts.items():
         key = replica.topic, replica.partition
-        if read := reads.get(key):
-            start = read.end_offset if _is_same_topic(read.topic_id, replica.topic_id) else 0
+        if read := reads.get(key) or replaced.get(key):
+            start = read.end_offset if is_same_topic(read.topic_id, replica.topic_id) else 0
             if start < log_start:
                 gaps[key] = (start, log_start)
                 replicas[key] = replica
     order = {run["run_id"]: number for number, run in enumerate(earlier_runs)}
     ranges = defaultdict(list)
+    for key in gaps.keys() & replaced.keys():
+        if is_same_topic(replaced[key].topic_id, replicas[key].topic_id):
+            ranges[key].append((replaced[key].start_offset, replaced[key].end_offset))
     topics = {topic for topic, _ in gaps}
     for run_id in order if gaps else ():
         for row in read_replayed_rows(output, run_id, topic=topics):
             key = row["topic"], row["partition"]
-            if key in gaps and _is_same_topic(row["topic_id"], replicas[key].topic_id):
+            if key in gaps and is_same_topic(row["topic_id"], replicas[key].topic_id):
                 # An older run got further if the last night had a stale copy. A truncation needs a new leader epoch.
-                is_later = order[run_id] > order.get(reads[key].run_id, -1)
+                is_later = order[run_id] > order.get(reads[key].run_id if key in reads else "", -1)
                 if is_later or row["max_leader_epoch"] == replicas[key].max_leader_epoch:
                     ranges[key].append((row["history_start_offset"], row["log_end_offset"]))
     narrowed = {replicas[key].replica_id: _narrow(*gaps[key], ranges[key]) for key in gaps}
     return {key: (start, end) for key, (start, end) in narrowed.items() if start < end}
 
 
-def _is_same_topic(topic_id: str | None, other_id: str | None) -> bool:
+def is_same_topic(topic_id: str | None, other_id: str | None) -> bool:
     return not topic_id or not other_id or topic_id == other_id
 
 

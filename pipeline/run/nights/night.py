@@ -32,6 +32,7 @@ from pipeline.run.nights.previous_night import (
     hash_state_settings,
     open_night,
 )
+from pipeline.run.nights.replaced_reads import recall_replaced_reads
 from pipeline.settings.config import Config
 from pipeline.storage.tables.history import Progress, TopicPartition, read_progress
 from pipeline.storage.tables.run_tables import RunTables
@@ -67,6 +68,9 @@ class NightReader:
         self._default_reason = FullRead.NEW if isinstance(previous, PreviousNight) else previous
         self._last_reads = (
             find_last_reads(config.output, earlier_runs) if can_continue(plan) else {}
+        )
+        self._replaced_reads = (
+            recall_replaced_reads(config.output, run_id) if can_continue(plan) else {}
         )
         self._sources = self._find_sources(self._previous, run_id) if self._previous else {}
         self._progress = {key: night.history.progress[key] for key, night in self._sources.items()}
@@ -126,7 +130,9 @@ class NightReader:
         previous = self._previous if any(log.reason is None for log in logs.values()) else None
         logs |= self._link_full_reads(replayed, logs, is_same_series=previous is not None)
         starts = {replica: logs[replica.replica_id].log_start_offset for replica in replayed}
-        gaps = find_gaps(self._config.output, self._earlier_runs, self._last_reads, starts)
+        gaps = find_gaps(
+            self._config.output, self._earlier_runs, self._last_reads, starts, self._replaced_reads
+        )
         for replica_id, (start, end) in gaps.items():
             logs[replica_id] = logs[replica_id]._replace(gap_offset=start, gap_end_offset=end)
         as_of_ms = max((replica.read_until_ms or 0 for replica in replayed), default=0)
