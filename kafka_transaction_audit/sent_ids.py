@@ -36,8 +36,6 @@ def declare_sent(sent: object, path: str) -> dict[str, Any]:
         "sent": {"file": path, "outcome": "outcome", "before": before_ms},
         "outputs": sent["topic"],
         "by": {"input": "id", "output": sent.get("by", "key")},
-        "max_delay": 0,
-        "starts": "earliest",
     }
 
 

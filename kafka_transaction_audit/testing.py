@@ -34,6 +34,8 @@ if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
 _POLL_S = 0.5
+_FINISHED = {"max_delay": 0, "starts": "earliest"}
+"""The defaults of a declaration in a test, whose application has finished and has had its topics from their start."""
 _KEYWORDS = ("topics", "scope", "sent", "wait_s", "command_config", "conf", "settings", "spark")
 _RESULTS = {
     "verdict",
@@ -76,6 +78,8 @@ class _WatchedRun(Run):
         except AssertionError as error:
             lines = name_missing_ids(self) if self.has_sent_ids else []
             raise AssertionError("\n".join([*lines, str(error)])) from None
+        if pending := _describe_pending(self):
+            raise AssertionError(f"{pending} Report: {self.report}")
 
     def __repr__(self) -> str:
         was_read = self.was_read
@@ -145,6 +149,7 @@ class KafkaAudit:
             )
             if sent is not None:
                 config = _add_producer(config, declare_sent(sent, f"{output}-sent.parquet"))
+            config = _expect_finished(config)
             # The libraries' deprecations are not the test's concern. The block also undoes the redirection of all
             # warnings to the log, which Great Expectations sets up when it is imported.
             with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
@@ -153,8 +158,8 @@ class KafkaAudit:
         run.has_sent_ids = sent is not None
         if not run.has_passed:
             self._calls.append(_Call(run, stage, traceback.extract_stack(limit=2)[0]))
-        elif config.pipelines:
-            _warn_of_pending(run)
+        elif pending := _describe_pending(run):
+            warnings.warn(pending, UncheckedAuditWarning, stacklevel=2)
         return run
 
     def warn_of_unchecked(self, stage: str | None = None) -> None:
@@ -182,24 +187,35 @@ def _add_producer(config: Config, entry: Mapping[str, Any]) -> Config:
     return config.model_copy(update={"applications": (*config.applications, producer)})
 
 
-def _warn_of_pending(run: Run) -> None:
+def _expect_finished(config: Config) -> Config:
+    """Gives the pipelines and producers the values of `_FINISHED` that their declarations leave out."""
+    entries = []
+    for entry in config.applications:
+        unset = {name: _FINISHED[name] for name in _FINISHED.keys() - entry.model_fields_set}
+        entries.append(entry.model_copy(update=unset) if entry.is_compared else entry)
+    return config.model_copy(update={"applications": tuple(entries)})
+
+
+def _describe_pending(run: Run) -> str | None:
     """In production, the next night decides pending records. A test has no next night."""
     total = sum_deliveries(RunTables(run.output, run.run_id), run.summary)
-    if total and (count := total.counts.get("pending")):
-        message = (
-            f"The verdict of kafka_audit leaves out {format_count(count, 'pending record')}. Let the pipeline commit "
-            "all its input, lower its max_delay, and wait for that time before the audit."
-        )
-        warnings.warn(message, UncheckedAuditWarning, stacklevel=3)
+    if not (total and (count := total.counts.get("pending"))):
+        return None
+    return (
+        f"The verdict of kafka_audit leaves out {format_count(count, 'pending record')}. Let the application "
+        "commit all its input and end its transactions before the audit, and leave max_delay out of its declaration."
+    )
 
 
 def _wait_until_quiet(config: Config, wait_s: float) -> None:
     """A commit returns before its markers are written. What still moves after the wait is left to the audit."""
     deadline = time.monotonic() + wait_s
-    sent_to = [
-        topic for entry in config.pipelines if entry.producer for topic in entry.output_topics
+    declared = [
+        topic
+        for entry in config.pipelines
+        for topic in (*entry.inputs, *entry.output_topics, *entry.dead_letters)
     ]
-    patterns = ",".join([*config.gate.records.topics, *sent_to])
+    patterns = ",".join([*config.gate.records.topics, *declared])
     with connect(config) as client:
         planner = Planner(client, config, ())
         keys = [key for key in planner.metadata.partitions if fits(key.topic, patterns)]
@@ -207,4 +223,7 @@ def _wait_until_quiet(config: Config, wait_s: float) -> None:
             stable_offsets = planner.list_offsets(keys, LATEST, read_committed=True)
             time.sleep(_POLL_S)
             if planner.list_offsets(keys, LATEST) == stable_offsets:
-                return
+                break
+    if any(not entry.producer for entry in config.pipelines):
+        # The records of a commit are due only when it is older than the clocks may differ.
+        time.sleep(min(config.clock_skew_ms / 1000, wait_s))
