@@ -2,6 +2,9 @@
 
 A Confluent-framed record begins with a zero byte and a schema id of four bytes. For Protobuf, the indexes of the
 message in its file follow. Neither JSON nor Protobuf can begin with a zero byte, so only Avro is ambiguous.
+
+Apicurio's `ProtobufSerializer` writes the name of the message instead of the indexes, or before them. Its schema id has
+four bytes, or eight, or is in a header.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ from pipeline.applications.records.proto_files import (
     read_texts,
 )
 from pipeline.applications.records.record_limits import (
+    MAX_DEPTH,
     TOO_DEEP,
     AvroLimits,
     LimitExceeded,
@@ -38,12 +42,22 @@ from pipeline.wire.errors import WireError
 
 AUTH_VARIABLE = "AUDIT_REGISTRY_AUTH"
 _FRAME_BYTES = 5
+_BEFORE_LONG_ID = bytes(_FRAME_BYTES)
+"""No registry gives the id 0, so these zeros begin an id of eight bytes."""
+_MESSAGE_NAME = re.compile(rb"([\x03-\x7f])\x0a([\x01-\x7d])")
+"""The length of Apicurio's message `Ref`, the tag of its only field, and the length of the name in that field."""
+_LOWEST_TAG = 8
+"""A message cannot begin with a lower byte, because Protobuf has no field 0."""
 _TIMEOUT_S = 10
 _MAX_UNKNOWN_IDS = 20
 """A record that only looks framed has an arbitrary schema id. After this many unknown ids, a task stops asking."""
 NOT_JSON = "it is not JSON. For Avro or Protobuf, add an entry to gate.records.formats"
 NOT_AVRO = "it does not match its Avro schema"
 NOT_PROTOBUF = "it does not match its Protobuf schema"
+OTHER_MESSAGE = (
+    "its message indexes lead to another type than the setting `message` names. Take the schema from the registry. "
+    "If the file is the registered schema, leave out `message`"
+)
 NO_SCHEMA_ID = "it does not begin with a schema id"
 _DEPTH_ERROR = re.compile("recursion limit exceeded|MaxDepth|too many levels of nesting")
 """The parsers of JSON and Protobuf have no error class for their limits on depth."""
@@ -69,7 +83,7 @@ def decode_json(data: bytes) -> object:
 class JsonSchema:
     """JSON needs no schema to be decoded."""
 
-    def build_decoder(self, settings: Format, is_framed: bool) -> Decode:
+    def build_decoder(self, settings: Format, has_id: bool) -> Decode:
         return decode_json
 
 
@@ -78,11 +92,12 @@ class AvroSchema(NamedTuple):
 
     texts: Sequence[str]
 
-    def build_decoder(self, settings: Format, is_framed: bool) -> Decode:
+    def build_decoder(self, settings: Format, has_id: bool) -> Decode:
         import fastavro
 
         from pipeline.applications.records import avro_schemas
 
+        is_framed = has_id or settings.framing == "confluent"
         try:
             schema = avro_schemas.parse_texts(self.texts)
             limits = AvroLimits(schema)
@@ -125,7 +140,8 @@ class ProtobufSchema(NamedTuple):
     descriptors: bytes
     is_registered_text: bool = False
 
-    def build_decoder(self, settings: Format, is_framed: bool) -> Decode:
+    def build_decoder(self, settings: Format, has_id: bool) -> Decode:
+        """Without `has_id`, the file may have its messages in another order than the schema of a record."""
         from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
         from google.protobuf.message import DecodeError
 
@@ -138,29 +154,35 @@ class ProtobufSchema(NamedTuple):
                 f"it is not a descriptor set that includes its imports: {error}"
             ) from None
         types = list(file.message_types_by_name.values())
-        plain_type = types[0] if len(types) == 1 else None
-        if (name := settings.message) and not is_framed:
+        types_by_name = dict(file.message_types_by_name)
+        declared = None
+        if (name := settings.message) and not has_id:
             try:
-                plain_type = file.message_types_by_name.get(name) or pool.FindMessageTypeByName(
-                    name
-                )
+                declared = types_by_name.get(name) or pool.FindMessageTypeByName(name)
             except KeyError:
                 raise ValueError(f"it has no message {name}") from None
+            types_by_name[declared.name] = declared
+        plain_type = declared or (types[0] if len(types) == 1 else None)
 
         def find_type(data: bytes) -> tuple[Any, int]:
+            if named := _read_message_name(data):
+                name, at = named
+                if at < len(data) and data[at] < _LOWEST_TAG:
+                    _, at = _read_indexes(data, at)
+                return types_by_name[name], at
             if data[:1] != b"\0":
                 if plain_type is None:
                     raise Undecodable(
                         "its schema has several message types. Choose one with the setting `message`"
                     )
                 return plain_type, 0
-            depth, at = read_varint(data, _FRAME_BYTES)
-            message_type = types[0]
+            indexes, at = _read_indexes(data, _FRAME_BYTES)
             candidates = types
-            for _ in range(depth):
-                index, at = read_varint(data, at)
+            for index in indexes:
                 message_type = self._choose_message(candidates, index)
                 candidates = message_type.nested_types
+            if declared and message_type is not declared:
+                raise Undecodable(OTHER_MESSAGE)
             return message_type, at
 
         def decode(data: bytes) -> object:
@@ -170,7 +192,7 @@ class ProtobufSchema(NamedTuple):
                 return message_factory.GetMessageClass(message_type).FromString(data[at:])
             except LimitExceeded as error:
                 raise Undecodable(str(error)) from None
-            except (DecodeError, WireError, IndexError) as error:
+            except (DecodeError, WireError, LookupError) as error:
                 is_too_deep = _DEPTH_ERROR.search(str(error))
                 raise Undecodable(TOO_DEEP if is_too_deep else NOT_PROTOBUF) from None
 
@@ -184,6 +206,31 @@ class ProtobufSchema(NamedTuple):
             if 0 <= index < len(messages) and messages[index] in declared:
                 return messages[index]
         raise IndexError(index)
+
+
+def _read_message_name(data: bytes) -> tuple[str, int] | None:
+    """Returns the name that Apicurio writes before a message, and the index after it."""
+    start = _FRAME_BYTES if data[:1] == b"\0" else 0
+    if data.startswith(_BEFORE_LONG_ID):
+        start += 4
+    match = _MESSAGE_NAME.match(data, start)
+    if match is None or ord(match[1]) != ord(match[2]) + 2:
+        return None
+    end = match.end() + ord(match[2])
+    name = data[match.end() : end].decode("latin-1")
+    return (name, end) if end <= len(data) and name.isascii() and name.isidentifier() else None
+
+
+def _read_indexes(data: bytes, at: int) -> tuple[list[int], int]:
+    """Returns Confluent's message indexes, and the index after them. An empty list stands for the first message."""
+    depth, at = read_varint(data, at)
+    if not 0 <= depth <= MAX_DEPTH:
+        raise Undecodable(NOT_PROTOBUF)
+    indexes = []
+    for _ in range(depth):
+        index, at = read_varint(data, at)
+        indexes.append(index)
+    return indexes or [0], at
 
 
 Schema = JsonSchema | AvroSchema | ProtobufSchema
@@ -222,10 +269,9 @@ class Decoder:
             raise Undecodable(self._failures[schema_id])
         if schema_id not in self.schemas and len(self._failures) >= _MAX_UNKNOWN_IDS:
             raise Undecodable("too many schema ids are unknown")
-        is_framed = schema_id is not None or self.settings.framing == "confluent"
         try:
             schema = self.schemas.get(schema_id) or self._fetch_schema(schema_id)
-            self._decoders[schema_id] = schema.build_decoder(self.settings, is_framed)
+            self._decoders[schema_id] = schema.build_decoder(self.settings, schema_id is not None)
         except ValueError as error:
             self._failures[schema_id] = f"schema {schema_id}: {error}"[:300]
             raise Undecodable(self._failures[schema_id]) from None
@@ -294,7 +340,7 @@ def load_decoder(settings: Format) -> Decoder:
             raise ValueError("no file in this folder is named after a schema id, such as 1.avsc")
         for schema_id, file in files.items():
             schemas[schema_id] = _read_schema(file, has_id=schema_id is not None)
-            schemas[schema_id].build_decoder(settings, is_framed=schema_id is not None)
+            schemas[schema_id].build_decoder(settings, has_id=schema_id is not None)
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
         raise ConfigError(sanitise(f"gate.records.formats: {file}: {reason}")) from None

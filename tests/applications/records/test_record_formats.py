@@ -22,6 +22,7 @@ from pipeline.applications.records.formats import (
     NOT_AVRO,
     NOT_JSON,
     NOT_PROTOBUF,
+    OTHER_MESSAGE,
     Decoder,
     decode_json,
     load_decoder,
@@ -170,6 +171,56 @@ def test_ids_in_protobuf(tmp_path):
         Naming("value.order.id"),
         NOT_PROTOBUF,
     ]
+
+
+SWAPPED_FIELDS = """syntax = "proto3";
+message Order { string id = 1; string customer = 2; }
+message Invoice { string customer = 1; string id = 2; }
+message Refund { string customer = 1; string id = 2; }"""
+INVOICE = b"\x0a\x01c\x12\x017"
+
+
+def name_message(name):
+    """As Apicurio's `ProtobufSerializer.writeRef` does."""
+    reference = encode_proto(name)
+    return bytes([len(reference)]) + reference
+
+
+@pytest.mark.parametrize(
+    ("value", "answer"),
+    [
+        (frame(1, name_message("Invoice") + INVOICE), True),
+        (frame(1, name_message("Refund") + INVOICE), True),
+        (frame(1, name_message("Order") + encode_proto("7")), True),
+        (frame(1, name_message("Invoice") + b"\x02\x02" + INVOICE), True),
+        (b"\0" + (1).to_bytes(8) + name_message("Invoice") + INVOICE, True),
+        (name_message("Invoice") + INVOICE, True),
+        (frame(1, name_message("Invoice")), Naming("value.id")),
+        (frame(1, name_message("Unknown") + INVOICE), NOT_PROTOBUF),
+        (frame(1, b"\x01" + INVOICE), NOT_PROTOBUF),
+        (frame(1, b"\x02\x02" + INVOICE), True),
+        (frame(1, b"\0" + INVOICE), OTHER_MESSAGE),
+    ],
+)
+@pytest.mark.parametrize("framing", ["plain", "confluent"])
+def test_only_its_name_makes_a_record_another_message_than_the_declared_one(
+    tmp_path, value, answer, framing
+):
+    (file := tmp_path / "shop.proto").write_text(SWAPPED_FIELDS)
+    entry = {"schema": str(file), "message": "Invoice", "framing": framing}
+    assert read_ids([value], "value.id", **entry) == [answer]
+
+
+def test_a_nested_text_is_not_taken_for_the_name_of_a_message(tmp_path):
+    (file := tmp_path / "shop.proto").write_text(PROTO)
+    value = frame(1, b"\x04\x02\x00" + encode_proto("Order", depth=2))
+    assert read_ids([value], key=b"Order", schema=str(file)) == [True]
+
+
+def test_the_schema_with_its_id_shows_the_message_of_a_record(tmp_path):
+    (tmp_path / "1.proto").write_text(SWAPPED_FIELDS)
+    values = [frame(1, name_message("Invoice") + INVOICE), frame(1, b"\0" + encode_proto("7"))]
+    assert read_ids(values, "value.id", schema=str(tmp_path), message="Invoice") == [True, True]
 
 
 def test_schemas_from_a_registry(monkeypatch):

@@ -41,7 +41,7 @@ def array(items):
 
 
 def decode_avro(schema, data):
-    return AvroSchema([json.dumps(schema)]).build_decoder(SETTINGS, is_framed=False)(data)
+    return AvroSchema([json.dumps(schema)]).build_decoder(SETTINGS, has_id=False)(data)
 
 
 def find_refusal(decode, *arguments):
