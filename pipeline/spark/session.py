@@ -61,6 +61,8 @@ LIGHT_OPTIMISATION = (
 TEMP_BYTES = 16 << 20
 """Spark unpacks native libraries into the temporary folder. Without room, it fails with a misleading error."""
 
+_JVM_IN_UTC = "-Duser.timezone=UTC"
+"""A JDBC driver reads a timestamp without a zone in the zone of the JVM, which by default is that of the machine."""
 _SETTINGS = {
     "spark.app.name": "kafka-transaction-audit",
     # Spark's own pattern lets the keys of Azure and Google, and logins in addresses, into its UI and its event log.
@@ -76,6 +78,7 @@ _SETTINGS = {
     "spark.sql.dataFrameQueryContext.enabled": "false",
     "spark.sql.lightweightPlanChangeValidation": "false",
     "spark.sql.session.timeZone": "UTC",
+    "spark.executor.extraJavaOptions": _JVM_IN_UTC,
     "spark.sql.maxConcurrentOutputFileWriters": "16",
     "spark.databricks.delta.snapshotPartitions": "2",
     "spark.databricks.delta.writeChecksumFile.enabled": "false",
@@ -399,6 +402,7 @@ def _build_start_settings(
         "-Xlog:disable",  # The JVM would print its own warnings on standard output.
         f"-Dlog4j2.configurationFile={logging.absolute().as_uri()}",
         f"-Djava.io.tmpdir={_get_temp_folder()}",
+        _JVM_IN_UTC,
         *_choose_tuning_flags(options, input_bytes),
         *java_flags,
     )

@@ -14,9 +14,14 @@ _OUTCOMES = (ACKNOWLEDGED, "failed", UNKNOWN)
 _NULL_WORDS = ("null", "none", "nan", "\\n")
 """As databases, Python and pandas write a missing value."""
 _NUMBER = r"^[+-]?\d{1,19}(\.\d+)?([eE][+-]?\d{1,2})?$"
-_EPOCH_RANGE_MS = (10**12, 5 * 10**12)
-"""From 2001 to 2128. Within these years, the size of a number shows its unit."""
-_MS_PER_UNIT = (1e3, 1.0, 1e-3, 1e-6)
+EPOCH_RANGES = {
+    per_second: range(10**9 * per_second, 5 * 10**9 * per_second)
+    for per_second in (1, 10**3, 10**6, 10**9)
+}
+"""The numbers that are times, by their units in a second. From 2001 to 2128, the size of a number shows its unit.
+
+A number up to 0 says that the time is not known. Any other one is refused, in a file and in a table.
+"""
 _SPELLED_TIME = (
     r"(?i)^(?P<year>\d{4})[-/.]?(?P<month>\d\d)[-/.]?(?P<day>\d\d)[T _]+"
     r"(?P<hour>\d\d):?(?P<minute>\d\d):?(?P<second>\d\d)(?:[.,](?P<fraction>\d{1,3})\d*)?"
@@ -26,6 +31,7 @@ _YEAR_LAST = r"^\d\d?[-/.]\d\d?[-/.]\d\d"
 _ROUNDED_TIME = r"^\d([.,]\d{1,5})?E\+\d+$"
 _ROUNDED = "a number that a spreadsheet has rounded. Export the file again, and do not save it with a spreadsheet"
 _TIME_ADVICE = "Write times like 2025-03-04T05:06:07Z, or as milliseconds since 1970"
+NOT_A_TIME = "a number that is not a time since 1970"
 
 
 class BadValue(Exception):
@@ -106,12 +112,11 @@ def read_times(cells: pa.Array) -> Times:
 def _read_epoch_numbers(texts: pa.Array) -> pa.Array:
     numbers = texts.cast(pa.float64()).to_numpy(zero_copy_only=False)
     epoch_ms = np.full(len(numbers), np.nan)
-    first_ms, last_ms = _EPOCH_RANGE_MS
-    for factor in _MS_PER_UNIT:
-        scaled = numbers * factor
-        epoch_ms = np.where((scaled >= first_ms) & (scaled < last_ms), scaled, epoch_ms)
-    is_wrong = np.isnan(epoch_ms) & ~np.isnan(numbers)
-    _refuse(pa.array(is_wrong), f"a number that is not a time since 1970. {_TIME_ADVICE}")
+    for per_second, times in EPOCH_RANGES.items():
+        is_inside = (numbers >= times.start) & (numbers < times.stop)
+        epoch_ms = np.where(is_inside, numbers * (1000 / per_second), epoch_ms)
+    is_wrong = np.isnan(epoch_ms) & (numbers > 0)
+    _refuse(pa.array(is_wrong), f"{NOT_A_TIME}. {_TIME_ADVICE}")
     # Without the rounding, the float for 0.123 s could become 122 ms.
     return pa.array(np.floor(epoch_ms.round(3)), from_pandas=True).cast(pa.int64())
 

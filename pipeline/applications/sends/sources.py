@@ -12,7 +12,7 @@ from functools import partial
 from typing import NamedTuple
 
 import pyarrow as pa
-from pyspark.sql import Column, DataFrame, SparkSession
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_schema
 
@@ -21,6 +21,7 @@ from pipeline.applications.delivery.obstacles import NotComparable
 from pipeline.applications.records.parcels import Batches, make_parcel, pack_events, unpack_rows
 from pipeline.applications.sends.files import LINE, UnreadableSends, read_sends_file
 from pipeline.applications.sends.hashing import KEPT_COLUMNS, SEND, SendHasher
+from pipeline.applications.sends.table_times import read_times
 from pipeline.model.text import sanitise
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.settings.sends import SendSource
@@ -41,10 +42,6 @@ _COLUMN_TYPES = {
     "offset": tables.WHOLE,
     "outcome": tables.TEXT,
 }
-_FROM_NUMBER = """CASE WHEN time <= 0 THEN NULL WHEN time < 1e11 THEN bigint(time) * 1000 WHEN time < 1e14 THEN time
-    WHEN time < 1e17 THEN time DIV 1000 ELSE time DIV 1000000 END"""
-"""For the years from 1973 to 5138, the size of a number shows its unit."""
-_FROM_LOCAL_TIME = "timestampdiff(MILLISECOND, TIMESTAMP_NTZ '1970-01-01 00:00:00', time)"
 _ROWS_AT_ONCE = 500_000
 """Of a file. The JVM holds all rows that it gets in one call in its heap."""
 _ROWS_PER_PARCEL = 25_000
@@ -162,24 +159,20 @@ def _open_table(spark: SparkSession, source: SendSource, id_columns: Sequence[st
             for setting, name in source.columns.items()
         ]
         rows = table.rows.select(*columns, F.struct("*").alias("row"))
-    if time_type := dict(rows.dtypes).get("time"):
-        rows = rows.withColumn("sent_ms", _convert_time(time_type)).drop("time")
+        has_time_zone = True
+        if source.time:
+            sent_ms, has_time_zone = read_times(source, table, rows)
+            rows = rows.withColumn("sent_ms", sent_ms).drop("time")
     if source.offset:
         numbers = {name: F.expr(f"try_cast({name} AS bigint)") for name in ("partition", "offset")}
         rows = rows.withColumns(numbers)
     return OpenedSends(
         rows,
-        has_time_zone=time_type != "timestamp_ntz",
+        has_time_zone=has_time_zone,
         is_pinned=table.version is not None,
         version=table.version,
         written_ms=table.written_ms,
     )
-
-
-def _convert_time(time_type: str) -> Column:
-    if time_type == "timestamp":
-        return F.unix_millis("time")
-    return F.expr(_FROM_LOCAL_TIME if time_type == "timestamp_ntz" else _FROM_NUMBER)
 
 
 def hash_sends(rows: DataFrame, entry: DeclaredApplication, hash_key: bytes) -> DataFrame:
