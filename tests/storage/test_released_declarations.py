@@ -76,19 +76,25 @@ def test_it_opens_whole(root):
 
 
 @pytest.mark.usefixtures("catalog_tables")
-def test_the_next_night_keeps_each_proven_finding_open(spark, root):
+def test_the_next_nights_keep_each_proven_finding_open(spark, root):
     settings = json.loads((root / "settings.json").read_text())
-    settings["copy_started_ms"] += DAY_MS
-    del settings["applications"][:2]
+    sources = [entry["sent"] for entry in settings["applications"][:2]]
     expected = {
         finding.finding_id: ("open", "proven", finding.record_count)
         for finding in list_findings(root, "monday")
-        if finding.group_id not in ("payments", "refunds")
     }
-    run_audit(spark, root / "logs", root / "output", run_id="tuesday", incremental=True, **settings)
+
+    def audit_next_night(run_id):
+        settings["copy_started_ms"] += DAY_MS
+        run_audit(
+            spark, root / "logs", root / "output", run_id=run_id, incremental=True, **settings
+        )
+        return {
+            finding.finding_id: (finding.status, finding.certainty, finding.record_count)
+            for finding in list_findings(root, run_id)
+        }
+
+    for source in sources:
+        source["file"] = str(root / source["file"])
+    assert audit_next_night("tuesday") == expected
     assert History(str(root / "output"), "tuesday").list_nights() == ["tuesday", "monday"]
-    assert {
-        finding.finding_id: (finding.status, finding.certainty, finding.record_count)
-        for finding in list_findings(root, "tuesday")
-        if finding.group_id not in ("payments", "refunds")
-    } == expected
