@@ -31,11 +31,21 @@ def describe_clear_group(copy: CopyTables, name: str) -> Fact:
     """Returns CLEAR with what it covers."""
     lead = f"No transaction blocks group {name}"
     scope = "This covers the partitions for which it has committed offsets."
-    if any(row.group_id == name for row in copy.deliveries):
-        text = f"{lead}, and its output was compared with its input as declared. {scope}"
+    if rows := [row for row in copy.deliveries if row.group_id == name]:
+        counts = {
+            "pending": sum(row.pending_count or 0 for row in rows),
+            "unchecked": sum(row.unchecked_count or 0 for row in rows),
+        }
+        left = [format_count(count, f"{word} record") for word, count in counts.items() if count]
+        exception = f", except for {' and '.join(left)}" if left else ""
+        text = f"{lead}, and its output was compared with its input as declared{exception}. {scope}"
         return Fact(Word.CLEAR, text, "compared")
-    if any(row.group_id == name and row.is_of(COUNTED) for row in copy.findings):
-        text = f"{lead}, and its output was counted, but not compared record by record. {scope}"
+    if titles := [
+        f"{row.title}." for row in copy.findings if row.group_id == name and row.is_of(COUNTED)
+    ]:
+        text = (
+            f"{lead}, but its output was not compared record by record. {' '.join(titles)} {scope}"
+        )
         return Fact(Word.CLEAR, text, "counted")
     return _describe_undeclared(copy, lead, scope, Uncompared(group_id=name))
 

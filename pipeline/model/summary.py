@@ -215,6 +215,13 @@ class UncomparedPipeline(TypedDict):
     has_obstacle: bool
 
 
+class UncheckedRecords(TypedDict):
+    """The records of pipelines and producers that were not checked, and the time from which all were, if known."""
+
+    count: int
+    checked_since_ms: int | None
+
+
 class DoubtFacts(TypedDict):
     """What a run could not check. `doubts` is complete, and `could_not_judge` is the shortened list for people."""
 
@@ -320,6 +327,7 @@ class _Additions(TypedDict, total=False):
     has_unfinished_audit: bool
     lost_tables: list[str]
     uncompared_pipelines: list[UncomparedPipeline]
+    unchecked_records: UncheckedRecords
     problem_count: int
     problems: list[ProblemEntry]
 

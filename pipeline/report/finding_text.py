@@ -138,7 +138,7 @@ def _print_affected_records(target: Console, finding: Finding, effects: Sequence
         if is_for_python():
             source = f'run.affected_records("{finding.finding_id[:12]}") returns them'
         print_line(target, f"affected records ({source}):", prefix="  ")
-    for line in list_first_ranges(finding.ranges):
+    for line in list_first_ranges(finding):
         print_line(target, line, prefix="    ")
     counted = [row for row in effects if row.ranges and row.status in CURRENT]
     if finding.ranges and counted:

@@ -101,7 +101,7 @@ def render_page_files(
         ranks={finding.finding_id: rank for rank, finding in enumerate(shown)},
         timelines={finding.finding_id: timeline for finding, timeline in zip(current, timelines)},
         ranges={
-            finding.finding_id: list_first_ranges(finding.ranges)
+            finding.finding_id: list_first_ranges(finding)
             for finding in load_ranges(run_tables.allow_lost(), shown[:MAX_FULL])
         },
         headline=describe_result(summary, problems),

@@ -14,7 +14,7 @@ from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import format_bound
 from pipeline.report.causes import is_other_damage
 from pipeline.report.examples import list_affected
-from pipeline.report.range_text import EFFECTS
+from pipeline.report.range_text import name_effect
 from pipeline.report.words import spell_out
 from schemas.gold import Effect
 
@@ -57,7 +57,7 @@ def _drop_less_certain(findings: Sequence[Finding]) -> Sequence[Finding]:
 
 def _format_effects(findings: Sequence[Finding]) -> str:
     if _are_lost_sends(findings):
-        return f"{sum(row.record_count or 0 for row in findings):,} {_name_effect(Effect.LOST)}"
+        return f"{sum(row.record_count or 0 for row in findings):,} {_name_effect(findings, Effect.LOST)}"
     effects = _list_effects(findings)
     needs_joined_ranges = len(findings) > 1 and effects
     if any(row.record_count for row in findings) and not needs_joined_ranges:
@@ -74,9 +74,11 @@ def _are_lost_sends(findings: Sequence[Finding]) -> bool:
     return all(map(delivery.is_about_lost_sends, findings))
 
 
-def _name_effect(effect: Effect) -> str:
-    """The word "aborted" alone would say that nobody has received the records."""
-    return EFFECTS[effect] if effect == Effect.ABORTED else spell_out(effect)
+def _name_effect(findings: Sequence[Finding], effect: Effect) -> str:
+    if effect == Effect.UNCERTAIN:
+        return spell_out(effect)
+    own = [row for row in findings if any(span.effect == effect for span in row.ranges)]
+    return name_effect(effect, is_proven=any(row.certainty == PROVEN for row in own or findings))
 
 
 def _list_ranges(findings: Iterable[Finding]) -> list[AffectedRange]:
@@ -96,7 +98,8 @@ def _format_joined_ranges(findings: Sequence[Finding], effects: Sequence[Effect]
     if counts == [_SOME] and (counted := _select_counted(findings, effects[0])):
         return _format_largest_count(counted, effects, is_part=True)
     return ", ".join(
-        f"{count} {_name_effect(effect)}" for count, effect in zip(counts, effects, strict=True)
+        f"{count} {_name_effect(findings, effect)}"
+        for count, effect in zip(counts, effects, strict=True)
     )
 
 
@@ -127,7 +130,9 @@ def _format_largest_count(
     largest = max(findings, key=lambda row: row.record_count or 0)
     is_lower_bound = is_part or largest.is_lower_bound
     if len(effects) == 1 and findings[0].code != streams_state.CODE:
-        return format_bound(f"{largest.record_count:,} {_name_effect(effects[0])}", is_lower_bound)
+        return format_bound(
+            f"{largest.record_count:,} {_name_effect(findings, effects[0])}", is_lower_bound
+        )
     return list_affected(replace(largest, is_lower_bound=is_lower_bound))[0]
 
 

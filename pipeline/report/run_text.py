@@ -108,8 +108,17 @@ def _explain_verdict(summary: Summary, uncompared: str) -> str:
         )
         if uncompared:
             result += f", but no record of {uncompared} could be compared"
-        sentences = [unproven, f"{result}."]
+        sentences = [unproven, f"{result}.", _describe_unchecked(summary)]
     return " ".join(filter(None, [*sentences, *excused]))
+
+
+def _describe_unchecked(summary: Summary) -> str:
+    if not (unchecked := summary.get("unchecked_records")):
+        return ""
+    text = f"{format_count(unchecked['count'], 'record is', 'records are')} unchecked."
+    if (since_ms := unchecked["checked_since_ms"]) is not None:
+        text += f" All due records since {format_utc(since_ms)} are checked."
+    return text
 
 
 def _may_have_problems(summary: Summary) -> bool:

@@ -71,6 +71,12 @@ def test_declared_records_are_not_called_unchecked(output):
     assert kinds == ["counted", "declared_output"]
 
 
+def test_clear_repeats_what_a_count_has_left_out(output):
+    counted = OF_GROUP | {"code": "declared_application", "class": "counted", "severity": "info"}
+    copies = _open(output, counted | {"title": "up to 40 input records"})
+    assert "up to 40 input records" in ask(copies, "billing").facts[0].text
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("question", "changes", "label"),

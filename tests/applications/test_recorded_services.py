@@ -6,7 +6,10 @@ from shutil import unpack_archive
 
 import pytest
 
-from pipeline.applications.detectors.declared_application import RESTARTED_AT_RESET
+from pipeline.applications.detectors.declared_application import (
+    BEFORE_FIRST_COMMIT,
+    RESTARTED_AT_RESET,
+)
 from schemas.applications import INPUT_REASONS
 from tests.applications.service_findings import DETECTORS, judge
 from tests.applications.true_records import check_ranges
@@ -126,6 +129,7 @@ def test_a_right_count_passes_and_says_what_it_does_not_exclude(declared, servic
     (note,) = (row for row in judged.findings if (row.group_id, row.label) == (group, "counted"))
     assert "same_keys" in str(note.advice)
     assert any(reason in note.explanation for reason in INPUT_REASONS.values())
+    assert BEFORE_FIRST_COMMIT in note.title
     assert (RESTARTED_AT_RESET in note.explanation) == (
         service["kind"] == "correct_reset_by_operator"
     )

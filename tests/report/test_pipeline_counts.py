@@ -5,8 +5,10 @@ from types import SimpleNamespace
 from pipeline.report.applications.deliveries import DeliveryCount, describe_uncounted
 
 
-def make_loss(count, status):
-    return SimpleNamespace(code="delivery", label="lost", record_count=count, status=status)
+def make_loss(count, status, certainty="proven"):
+    return SimpleNamespace(
+        code="delivery", label="lost", record_count=count, status=status, certainty=certainty
+    )
 
 
 def test_an_open_loss_is_counted_after_its_input_has_left_kafka():

@@ -15,7 +15,7 @@ from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.gold.affected_ranges import label_ranges
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import LostTable
-from pipeline.model.finding import Finding, format_certainty
+from pipeline.model.finding import PROVEN, Finding, format_certainty
 from pipeline.model.grouping import group_rows
 from pipeline.report.examples import format_group, format_state, sort_findings
 from pipeline.report.range_text import format_range
@@ -77,5 +77,6 @@ def _describe_range(finding: Finding, span: AffectedRange, relation: str) -> Fac
         return Fact("Resolved", text, finding.status, finding.finding_id)
     is_current = finding.status in gold.CURRENT
     state = format_certainty(finding.certainty) if is_current else format_state(finding)
-    text = f"{name} ({kind}, {spell_out(state)}) {relation}. {format_range(span)}."
+    records = format_range(span, is_proven=finding.certainty == PROVEN)
+    text = f"{name} ({kind}, {spell_out(state)}) {relation}. {records}."
     return Fact("Affected", text, span.effect, finding.finding_id)

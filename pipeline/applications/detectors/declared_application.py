@@ -12,7 +12,7 @@ one output for each input, then 100 consumed records and 98 written records mean
   [between two commits that compaction has left](../reference/pipelines.md#after-a-compaction). This is not proven, but
   it keeps the run from passing.
 * `extra_between_commits`: The same, for output that is too high.
-* `counted`: The count is right. The finding says what was counted, and what was not.
+* `counted`: The count is right. The title names the input that was not counted.
 
 A wrong count is reported only if no
 [ordinary behaviour](../reference/pipelines.md#when-a-wrong-count-is-not-proven) explains it. If one does, or
@@ -176,6 +176,7 @@ _STEPS: dict[str, tuple[Step, Step | Advice, Step | Advice]] = {
     ),
 }
 """What to do if the count is intended, if the logs show no cause, and about the records."""
+BEFORE_FIRST_COMMIT = "the input up to its first commit in each partition"
 RESTARTED_AT_RESET = "The count started again where the group's offsets were reset."
 
 
@@ -288,6 +289,8 @@ def _describe_right(count: DeclaredCount) -> Finding:
     )
     if count.tally and count.tally.loose_records:
         title += f", and {count.tally.loose_records:,} more in transactions without offsets"
+    if parts := list(_name_uncounted_input(count)):
+        title += f"; not counted: {', '.join(parts)}"
     finding = profile.describe(
         0,
         label=COUNTED.name,
@@ -300,6 +303,24 @@ def _describe_right(count: DeclaredCount) -> Finding:
             finding, first_timestamp_ms=count.tally.first_ms, last_timestamp_ms=count.tally.last_ms
         )
     return replace(finding, topic=min(count.declaration.outputs))
+
+
+def _name_uncounted_input(count: DeclaredCount) -> Iterator[str]:
+    """A first commit outside a transaction, or one that compaction has removed, is in no reason of `left_out`."""
+    first = UncountedReason(is_of_input=True, code=InputReason.FIRST_COMMIT)
+    tally = count.tally
+    if count.left_out[first] or (tally and not (tally.lacks_start or count.stretches)):
+        yield BEFORE_FIRST_COMMIT
+    if tally and tally.lacks_start and not count.stretches:
+        yield "the input up to its oldest remaining commit"
+    if uncounted := [stretch for stretch in count.stretches if stretch.obstacles]:
+        records = format_count(sum(stretch.input_records for stretch in uncounted), "input record")
+        place = "around its purged topics" if count.passage else "between compacted commits"
+        yield f"up to {records} {place}"
+    if number := count.left_out.total() - count.left_out[first]:
+        yield format_count(number, "further transaction")
+    if count.passage and (waiting := count_unchecked(count, count.passage)):
+        yield f"up to {format_count(waiting, 'waiting record')}"
 
 
 def _describe_deviation(count: DeclaredCount, deviation: Deviation) -> Finding:

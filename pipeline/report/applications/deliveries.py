@@ -5,29 +5,33 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import takewhile
+from operator import itemgetter
 from types import MappingProxyType
 from typing import NamedTuple
 
 from markupsafe import Markup
 
-from pipeline.applications.detectors.delivery import REPEATED
+from pipeline.applications.detectors.delivery import CODE, REPEATED
 from pipeline.detect.visibility import changes_reads
 from pipeline.model import delivery as stored
-from pipeline.model.finding import Finding
+from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.grouping import group_rows
-from pipeline.model.summary import Summary
+from pipeline.model.summary import Summary, UncheckedRecords
 from pipeline.model.text import format_count, format_utc, sanitise
 from pipeline.report import charts
 from pipeline.report.applications.delivery_gaps import list_gaps
+from pipeline.report.range_text import MISSING_EFFECTS, name_effect
 from pipeline.report.words import Row, join_some
 from pipeline.settings.patterns import fits
 from pipeline.storage.tables.run_tables import RunTables
 from pipeline.storage.tables.stored import read_completed_runs, read_runs_ahead
 from schemas.delivery import DELIVERY, InputCount, OutputCount
-from schemas.gold import CURRENT
+from schemas.gold import CURRENT, PROOF
 
 _MAIN_OUTCOMES = ("arrived", "pending", "lost", "repeated")
 OUTCOMES = (*_MAIN_OUTCOMES, "removed", "unexpected", "aborted", "dropped", "unchecked")
+_POSSIBLY = {effect.value: name_effect(effect, is_proven=False) for effect in MISSING_EFFECTS}
+_WORDS = [word for name in OUTCOMES for word in (name, _POSSIBLY.get(name)) if word]
 _DUE_OUTCOMES = ("arrived", "lost", "removed", "dropped")
 _NOT_COMPARED = {
     InputCount.BEFORE_START: "before the start",
@@ -52,6 +56,8 @@ class DeliveryCount(NamedTuple):
         unlisted_count: The records in their topics that belong to none of these.
         unacknowledged: Of the sends, how many that got no acknowledgement are readable, and how many are not.
         output_count: The rows or records that the run has read of the output, if it has counted them.
+        unproven: What to add to `counts`, so that the records of unproven findings count under a word of their own.
+        checked_since_ms: If some records are unchecked, the time from which all are checked, if that is known.
     """
 
     run_id: str
@@ -66,15 +72,26 @@ class DeliveryCount(NamedTuple):
     unlisted_count: int = 0
     unacknowledged: tuple[int, int] = (0, 0)
     output_count: int | None = None
+    unproven: Mapping[str, int] = MappingProxyType({})
+    checked_since_ms: int | None = None
+
+    @property
+    def shown_counts(self) -> dict[str, int]:
+        """The counts as people get them, such as 1 "possibly lost"."""
+        return {
+            word: self.counts.get(word, 0) + self.unproven.get(word, 0)
+            for word in _WORDS
+            if word in self.counts or self.unproven.get(word)
+        }
 
     @property
     def is_all_compared(self) -> bool:
         return self.is_complete and not self.counts.get("unchecked")
 
     def format_cell(self, outcome: str) -> str:
-        if outcome not in self.counts:
+        if outcome not in self.counts and not (self.counts and outcome in _POSSIBLY.values()):
             return "?"
-        return f"{self.counts[outcome]:,}{'' if self.is_complete else '+'}"
+        return f"{self.shown_counts.get(outcome, 0):,}{'' if self.is_complete else '+'}"
 
     def describe(self, extra_copy_count: int = 0) -> str:
         """`extra_copy_count` is the number that the findings give for the repeated records."""
@@ -82,7 +99,7 @@ class DeliveryCount(NamedTuple):
             return "not checked"
         parts = {
             outcome: f"{count:,} {outcome}"
-            for outcome, count in self.counts.items()
+            for outcome, count in self.shown_counts.items()
             if count or outcome in _MAIN_OUTCOMES
         }
         if 0 < (count := self.counts.get("repeated", 0)) < extra_copy_count:
@@ -156,6 +173,7 @@ class Delivery(NamedTuple):
             text += " A repeated record counts once here, but its finding counts each extra copy."
         if "removed" in self._list_outcomes():
             text += " Removed records had arrived, but their rows are gone."
+        text += self._explain_unproven()
         if "dropped" in self._list_outcomes():
             text += " Dropped records have no output, and the declaration allows that."
         if "unchecked" in self._list_outcomes():
@@ -178,6 +196,7 @@ class Delivery(NamedTuple):
         )
         if self.latest.counts.get("repeated"):
             text += " A repeated send counts once here, but its finding counts each extra copy."
+        text += self._explain_unproven()
         if self.latest.unacknowledged[0]:
             text += (
                 " Sending a readable one again would repeat it, even if it was not acknowledged."
@@ -185,6 +204,14 @@ class Delivery(NamedTuple):
         if "unchecked" in self._list_outcomes():
             text += " Unchecked sends may have been removed by retention or compaction, or could not be compared."
         return text
+
+    def _explain_unproven(self) -> str:
+        words = [word for word in _POSSIBLY.values() if word in self._list_outcomes()]
+        return (
+            f" For those that are {' or '.join(words)}, the finding says why it is unproven."
+            if words
+            else ""
+        )
 
     def draw(self) -> list[Markup]:
         """Faults get a chart of their own, because they would not show beside millions of records."""
@@ -195,9 +222,9 @@ class Delivery(NamedTuple):
         drawn = []
         for names in (outcomes[:2], outcomes[2:]):
             series = {
-                name: [(run.copied_ms or 0, run.counts.get(name, 0)) for run in runs]
+                name: [(run.copied_ms or 0, run.shown_counts.get(name, 0)) for run in runs]
                 for name in names
-                if any(run.counts.get(name) for run in runs)
+                if any(run.shown_counts.get(name) for run in runs)
             }
             unit = f"records: {', '.join(series)}"
             drawn.append(charts.lines(f"For each run, the {unit}", unit, series))
@@ -206,8 +233,8 @@ class Delivery(NamedTuple):
     def _list_outcomes(self) -> list[str]:
         return [
             outcome
-            for outcome in OUTCOMES
-            if outcome in _MAIN_OUTCOMES or any(run.counts.get(outcome) for run in self.runs)
+            for outcome in _WORDS
+            if outcome in _MAIN_OUTCOMES or any(run.shown_counts.get(outcome) for run in self.runs)
         ]
 
 
@@ -220,8 +247,9 @@ def read_deliveries(tables: RunTables) -> dict[str, list[Delivery]]:
     read_runs_ahead(DELIVERY, tables.output)
     counts = defaultdict(list)
     for run_id in (*earlier, tables.run_id):
-        for key, rows in _read_pipelines(tables.open_other(run_id)).items():
-            counts[key].append(_sum_partitions(run_id, rows))
+        of_run = tables.open_other(run_id)
+        for key, rows in _read_pipelines(of_run).items():
+            counts[key].append(_sum_partitions(of_run, rows))
     deliveries = defaultdict(list)
     for (name, output), rows in sorted(pipelines.items()):
         due_counts: Counter[str] = Counter()
@@ -246,7 +274,15 @@ def sum_deliveries(tables: RunTables, summary: Summary) -> DeliveryCount | None:
     rows = tables.allow_lost().read(DELIVERY).to_pylist()
     if patterns := (summary.get("shown") or summary.get("selection", {})).get("group"):
         rows = [row for row in rows if fits(sanitise(row["group_id"]), patterns)]
-    return _sum_partitions(tables.run_id, rows) if rows else None
+    return _sum_partitions(tables, rows) if rows else None
+
+
+def count_unchecked(tables: RunTables, summary: Summary) -> UncheckedRecords | None:
+    """Returns `unchecked_records` of the summary, for the groups that the verdict covers."""
+    total = sum_deliveries(tables, {**summary, "shown": {}})
+    if total and (count := total.shown_counts.get("unchecked")):
+        return {"count": count, "checked_since_ms": total.checked_since_ms}
+    return None
 
 
 def count_extra_copies(findings: Iterable[Finding]) -> int:
@@ -267,8 +303,11 @@ def describe_uncounted(total: DeliveryCount, findings: Iterable[Finding]) -> str
         if finding.code == "delivery" and finding.status in CURRENT:
             # A finding of this run counts the surplus copies of a repeated record, and the total counts the record.
             is_comparable = finding.label != "repeated" or finding.proven_by
-            reported[finding.label] += (finding.record_count or 0) if is_comparable else 0
-    uncounted = reported - Counter(total.counts)
+            word = finding.label
+            if finding.certainty != PROVEN:
+                word = _POSSIBLY.get(word, word)
+            reported[word] += (finding.record_count or 0) if is_comparable else 0
+    uncounted = reported - Counter(total.shown_counts)
     if not uncounted:
         return ""
     counts = ", ".join(f"{count:,} {outcome}" for outcome, count in sorted(uncounted.items()))
@@ -299,7 +338,37 @@ def _list_topics(row: Row) -> list[str]:
     return outputs if row["is_producer"] else [row["topic"], *outputs]
 
 
-def _sum_partitions(run_id: str, rows: Sequence[Row]) -> DeliveryCount:
+def _count_unproven(tables: RunTables, rows: Sequence[Row]) -> Counter[str]:
+    """Returns `DeliveryCount.unproven`. Only the findings know whether the kind of input has taken a proof away."""
+    changes: Counter[str] = Counter()
+    columns = ("lost_count", "removed_count", InputCount.MISSING.column)
+    faulty = [row for row in rows if any(map(row.get, columns))]
+    if not faulty:
+        return changes
+    only = {"code": [CODE], "class": list(_POSSIBLY), "proven_by": [tables.run_id]}
+    names = ["group_id", "instance_names", "class", "certainty", "record_count"]
+    unproven: Counter[tuple[str, ...]] = Counter()
+    for proof in tables.allow_lost().read(PROOF, names, only).to_pylist():
+        if proof["certainty"] != PROVEN:
+            key = proof["group_id"], *proof["instance_names"][:1], proof["class"]
+            unproven[key] += proof["record_count"] or 0
+    for (name, output), own in group_rows(faulty, itemgetter("group_id", "output")).items():
+        for outcome, word in _POSSIBLY.items():
+            count = unproven[sanitise(name), output, outcome]
+            if own[0]["is_producer"]:
+                # `unchecked_count` includes the missing sends whose loss the comparison cannot prove.
+                missing = (own[0]["unchecked_count"] or 0) - (
+                    own[0][InputCount.UNCHECKED.column] or 0
+                )
+                moved = min(count, missing)
+                changes.update({"unchecked": -moved, word: moved})
+                count -= moved
+            moved = min(count, sum(row[f"{outcome}_count"] or 0 for row in own))
+            changes.update({outcome: -moved, word: moved})
+    return changes
+
+
+def _sum_partitions(tables: RunTables, rows: Sequence[Row]) -> DeliveryCount:
     of_producers = [row for row in rows if row["is_producer"]]
 
     def list_values(column: str, own: Sequence[Row] = rows) -> list[int]:
@@ -309,8 +378,9 @@ def _sum_partitions(run_id: str, rows: Sequence[Row]) -> DeliveryCount:
     unlisted_count = sum(list_values(OutputCount.UNMATCHED.column, of_producers))
     output_counts = [count for name in OutputCount for count in list_values(name.column)]
     not_compared = {name: sum(list_values(name.column)) for name in _NOT_COMPARED}
+    times_ms = [row["checked_since_ms"] for row in rows if row["unchecked_count"]]
     return DeliveryCount(
-        run_id=run_id,
+        run_id=tables.run_id,
         copied_ms=max(list_values("copied_ms"), default=None),
         counts={name: sum(values) for name in OUTCOMES if (values := list_values(f"{name}_count"))},
         is_complete=not any(row["obstacle"] or row["arrived_count"] is None for row in rows),
@@ -325,4 +395,6 @@ def _sum_partitions(run_id: str, rows: Sequence[Row]) -> DeliveryCount:
             sum(list_values(InputCount.DROPPED.column, of_producers)),
         ),
         output_count=sum(output_counts) if output_counts else None,
+        unproven=_count_unproven(tables, rows),
+        checked_since_ms=None if None in times_ms else max(times_ms, default=None),
     )

@@ -112,7 +112,7 @@ def _print_findings(
     advice_above = None
     for finding in findings[:MAX_FINDINGS]:
         print_list_entry(target, finding, advice_above=advice_above)
-        print_labelled(target, [("Records", line) for line in list_first_ranges(finding.ranges)])
+        print_labelled(target, [("Records", line) for line in list_first_ranges(finding)])
         print_labelled(target, describe_growth(finding))
         advice_above = finding.advice
     if others := findings[MAX_FINDINGS:]:

@@ -14,6 +14,7 @@ from pipeline.model.text import sanitise
 from pipeline.report.applications.view import ApplicationView, Flow, State
 from pipeline.report.figures.svg import ALERT, INK, SOFT, Canvas, clip_name
 from pipeline.report.problems import Problem
+from pipeline.report.range_text import MISSING_EFFECTS, name_effect
 from schemas.gold import Effect
 
 MAX_APPLICATIONS = 60
@@ -74,8 +75,9 @@ def _list_faulty_outputs(view: ApplicationView) -> Iterator[Node]:
     """Yields the outputs of a faulty application in which the comparison found wrong or missing records."""
     for delivery in view.deliveries if view.faults else ():
         kind = "table" if delivery.is_table else "topic"
-        counts = delivery.latest.counts
-        if effect := next(filter(counts.get, Effect), None):
+        counts = delivery.latest.shown_counts
+        words = (name_effect(effect, is_proven=False) for effect in MISSING_EFFECTS)
+        if effect := next(filter(counts.get, (*Effect, *words)), None):
             caption = f"{kind}: {counts[effect]:,} {effect}"
             yield Node(kind, sanitise(delivery.output), caption, _LEVELS[view.state])
 

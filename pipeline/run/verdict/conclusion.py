@@ -48,6 +48,7 @@ from pipeline.model.summary import (
     read_detector_states,
 )
 from pipeline.model.verdict import Verdict
+from pipeline.report.applications.deliveries import count_unchecked
 from pipeline.report.applications.read import Applications, read_applications
 from pipeline.report.causes import find_consequences, find_effects
 from pipeline.report.examples import format_reference
@@ -186,6 +187,9 @@ def conclude(
         summary["group_topics"] = group_topics
     if uncompared := find_uncompared_pipelines(tables):
         summary["uncompared_pipelines"] = uncompared
+    summary.pop("unchecked_records", None)
+    if unchecked := count_unchecked(tables, summary):
+        summary["unchecked_records"] = unchecked
     problems = find_problems(summary, shown)
     summary["problem_count"] = len(problems)
     summary["problems"] = list_problem_entries(tables, summary, problems)
