@@ -163,6 +163,8 @@ CLASSES = (
 
 _MEANINGS = {entry.name: entry.meaning.removesuffix(".") for entry in CLASSES}
 _BUMP_ISSUE = 19367
+_HAS_FITTING_MARKER = (MarkerStatus.PRESENT, MarkerStatus.AMBIGUOUS)
+"""The coordinator's own log proves that it is stuck, even if such a marker belongs to the transaction before."""
 _UPGRADE = Advice(
     "No record is lost, but each fence uses up two of the 32767 epochs, and a fence at epoch 32766 leaves its "
     "transaction hanging. A known defect that does this is KAFKA-19367.",
@@ -348,17 +350,22 @@ def _find_stuck(facts: Facts) -> Iterator[Finding]:
         if (
             life is None
             or not times
-            or any(marker.status != MarkerStatus.PRESENT for marker in markers)
+            or any(marker.status not in _HAS_FITTING_MARKER for marker in markers)
         ):
             continue
         last_ms = max(times)
         settled = compute_settled_ms(life, STUCK_LIFE_MS)
         if life.newest_ms > last_ms + STUCK_MS and settled is not None and settled >= last_ms:
+            is_each_own = all(marker.status == MarkerStatus.PRESENT for marker in markers)
+            written = (
+                "all its markers are written"
+                if is_each_own
+                else "each of its partitions has a marker that fits"
+            )
             yield Finding(
                 copy=txn.copy,
                 label=PREPARE_WITH_ALL_MARKERS.name,
-                title=f"The coordinator has not completed a transaction of {txn.transactional_id}, although all its "
-                "markers are written",
+                title=f"The coordinator has not completed a transaction of {txn.transactional_id}, although {written}",
                 explanation=f"The coordinator recorded its decision at offset {txn.prepare_offset}. It kept running "
                 f"for {format_span(life.newest_ms - last_ms)} after the last marker, but it wrote no "
                 "CompleteCommit or CompleteAbort.",

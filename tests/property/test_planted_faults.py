@@ -24,8 +24,6 @@ LIVES = choose_count(usual=1, large=4)
 MISSED = {
     # The brokers were running, and the coordinator's log ends before the marker. Its decision may follow the copy.
     *product(("manual_abort", "unexpected_commit"), (False, True), (1, 3)),
-    # Under a stepped clock, one marker also fits the transaction before. The audit says that it could not check it.
-    ("drop_complete", True, 30),
 }
 """The fault, whether the clocks move, and the seed of each life whose fault is not found."""
 
@@ -61,6 +59,13 @@ def test_a_planted_fault_is_found_and_nothing_else(audited_lives, name, moving):
         ] == []
         is_found = any(matches(finding, allowed[:1]) for finding in findings)
         assert is_found == ((name, moving, seed) not in MISSED), f"seed {seed}"
+
+
+def test_a_stuck_transaction_is_found_although_its_marker_also_fits_the_one_before():
+    """In this life, the clock of a leader is stepped between two aborts."""
+    life = next(life for life in plant("drop_complete", moving=True) if life[0] == 30)
+    _, findings, allowed = audit_life(life)
+    assert any(matches(finding, allowed[:1]) for finding in findings)
 
 
 @pytest.fixture(scope="module")
