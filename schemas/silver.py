@@ -455,6 +455,14 @@ PARTITION_TXN = Table(
             "marker.",
             True,
         ),
+        Column(
+            "unknown_below_offset",
+            "long",
+            "The records below this offset have an unknown outcome, whatever `marker_type` says. A later part of the "
+            "log is damaged or missing, and may have held their marker. It is 0 if no record is affected, and null "
+            "in runs of release 2.0.0 and earlier.",
+            True,
+        ),
         Column("marker_epoch", "int", "Producer epoch in the marker.", True),
         Column("marker_coordinator_epoch", "int", "Coordinator epoch in the marker.", True),
         Column(

@@ -54,7 +54,7 @@ _COLUMNS = {
         "replica_id", "topic", "partition", "producer_id", "max_epoch", "transactional_id", "is_transactional",
         "is_open", "first_offset", "last_offset", "record_count", "marker_offset", "marker_type", "marker_ms",
         "coordinator_partition", "transaction_offset", "alignment", "judgement", "reason", "after_ms",
-        "min_epoch", "reason_code",
+        "min_epoch", "reason_code", "unknown_below_offset",
     ),
     silver.TRANSACTION: (
         "coordinator_partition", "first_step_offset", "transactional_id", "producer_id", "producer_epoch",

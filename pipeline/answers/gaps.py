@@ -1,4 +1,4 @@
-"""Says whether a part of a log was not read. A marker there would give the records before it another outcome."""
+"""Says whether a part of a log was not read, and which records have an unknown outcome because of that."""
 
 from __future__ import annotations
 
@@ -12,10 +12,7 @@ from schemas import bronze
 
 
 def count_missing(copy: CopyTables, replica: Row, start: int, end: int) -> int:
-    """Counts the offsets from `start` to before `end` that were not read.
-
-    Gaps that the cleaner made do not count: it keeps a marker as long as a record of its transaction is left.
-    """
+    """Counts the offsets from `start` to before `end` that were not read. The cleaner's holes do not count."""
     if not replica["is_damaged"]:
         start = max(start, copy.find_cleaned_end(replica))
         end = min(end, replica["history_start_offset"])
@@ -30,7 +27,7 @@ def count_missing(copy: CopyTables, replica: Row, start: int, end: int) -> int:
 
 def qualify_records(copy: CopyTables, rows: Iterable[Row]) -> list[str]:
     """Takes the ranges of ended transactions. Returns a sentence if some of their records may not belong to them."""
-    broken = sorted({name_partition(row) for row in rows if _spans_gap(copy, row)})
+    broken = sorted({name_partition(row) for row in rows if get_unknown_below(copy, row)})
     if not broken:
         return []
     return [
@@ -39,15 +36,18 @@ def qualify_records(copy: CopyTables, rows: Iterable[Row]) -> list[str]:
     ]
 
 
-def _spans_gap(copy: CopyTables, row: Row) -> bool:
-    """A total of several transactions has no `marker_offset`. A row of an earlier night may be of a deleted topic."""
-    key = row["topic"], row["partition"]
-    replica = copy.partitions.get(key)
-    if replica is None or row["first_offset"] is None:
-        return False
-    if row["first_offset"] >= replica["history_start_offset"] and not replica["is_damaged"]:
-        return False  # This needs no bronze table, which the user may have removed.
-    start = max(
-        row["first_offset"], copy.first_offsets[replica["replica_id"]], copy.get_kept_offset(key)
-    )
-    return count_missing(copy, replica, start, row.get("marker_offset") or row["last_offset"]) > 0
+def get_unknown_below(copy: CopyTables, txn: Row) -> int:
+    """Returns `unknown_below_offset` of a row of `silver.partition_txn`.
+
+    Release 2.0.0 and earlier did not store it. In their runs, it is the end of the last part that may be lost.
+    """
+    if txn["unknown_below_offset"] is not None:
+        return int(txn["unknown_below_offset"])
+    replica = copy.partitions.get((txn["topic"], txn["partition"]))
+    if replica is None or txn["first_offset"] is None:
+        return 0
+    start: int = replica["history_start_offset"]
+    if txn["first_offset"] >= start:
+        return 0
+    explained_end = max(copy.first_offsets[replica["replica_id"]], copy.find_cleaned_end(replica))
+    return start if replica["is_damaged"] or start > explained_end else 0

@@ -60,7 +60,6 @@ from pipeline.replay.version_bounds import Version
 from pipeline.settings.sections import Health
 from pipeline.silver.broker_versions import find_present
 from pipeline.silver.facts import Facts
-from pipeline.silver.ledger_logs import describe_logs
 from pipeline.silver.times import ONE_CLOCK_LATENCY_MS, UNTIL_PREPARE_MS
 from pipeline.silver.totals import TRANSACTION_TOTALS, TransactionTotals
 from pipeline.wire.batch import CONTROL_ABORT
@@ -252,18 +251,17 @@ class _Hidden(NamedTuple):
 _HIDDEN = Query(
     _Hidden,
     f"""SELECT txn.copy, txn.transactional_id, topic, partition,
-        (first_offset < unbroken_offset) IS TRUE AS is_doubtful, sum(record_count) AS record_count,
+        (unknown_below_offset > 0) IS TRUE AS is_doubtful, sum(record_count) AS record_count,
         min(first_offset) AS first_offset, max(last_offset) AS last_offset
     FROM (SELECT * FROM {{transaction}} LEFT SEMI JOIN {{ids}} USING (copy, transactional_id)) AS txn
     JOIN {{partition_txn}} AS data
         ON data.copy = txn.copy AND data.coordinator_partition = txn.coordinator_partition
         AND transaction_offset = first_step_offset
-    LEFT JOIN {{broken_logs}} USING (replica_id)
     WHERE cause = 'timeout' AND marker_type = {CONTROL_ABORT:d} AND record_count > 0
         AND topic NOT IN {format_list(sorted(INTERNAL_TOPICS))}
     GROUP BY ALL""",
     needs=("ids", "partition_txn"),
-    inputs={**IDS, "broken_logs": "replica_id bigint, unbroken_offset bigint"},
+    inputs=IDS,
 )
 
 
@@ -306,12 +304,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     )
     slow_ids = sorted(rows)
     timed_out = [get_id(slow) for slow in slow_ids if slow.label == TIMED_OUT.name]
-    broken_logs = [
-        (log.replica_id, log.unbroken_offset)
-        for log in describe_logs(facts).values()
-        if log.lacks_records
-    ]
-    parts = facts.select(_HIDDEN, ids=timed_out, broken_logs=broken_logs)
+    parts = facts.select(_HIDDEN, ids=timed_out)
     hidden = group_rows(sorted(parts), get_id)
     left_behind = (
         select_left_behind(facts) if any(slow.slowest.is_open for slow in slow_ids) else {}

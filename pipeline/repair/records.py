@@ -23,15 +23,15 @@ from pipeline.model.errors import AuditError
 from pipeline.model.finding import Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import PartitionKey
-from pipeline.repair.gaps import LogPiece, read_pieces
+from pipeline.repair.reader import LogPiece, LogReader
 from pipeline.repair.sources import AuditedLog, OpenedLog, open_readers
 from pipeline.replay.leader_epochs import EpochSpan, find_divergence
-from pipeline.replay.next_marker import UNKNOWN, BatchHeaders, OutcomeTracker
+from pipeline.replay.next_marker import OPEN, UNKNOWN
 from pipeline.report.range_text import format_place
 from pipeline.run.nights.earlier_logs import read_stored_logs
 from pipeline.settings.config import Config
 from pipeline.storage.tables.run_tables import RunTables
-from pipeline.wire.batch import CONTROL_ABORT, Batch
+from pipeline.wire.batch import Batch
 from pipeline.wire.record import decode_record_headers, decode_records
 from schemas import silver
 
@@ -122,11 +122,11 @@ def _group_nearby(ranges: Sequence[AffectedRange]) -> list[list[AffectedRange]]:
 
 
 def _walk(
-    log: OpenedLog, ranges: Sequence[AffectedRange]
+    reader: LogReader, ranges: Sequence[AffectedRange]
 ) -> Iterator[tuple[LogPiece, dict[int, Sequence[AffectedRange]]]]:
-    """Reads from the first range on. Each piece comes with the ranges of its new batches, by their index."""
+    """Takes a reader at the first range. Each piece comes with the ranges of its new batches, by their index."""
     firsts, lasts = np.array([(span.first_offset, span.last_offset) for span in ranges]).T
-    for piece in read_pieces(log, ranges[0].first_offset):
+    for piece in reader.read_pieces():
         lows = np.searchsorted(lasts, piece.chunk.arrays.base_offset)
         highs = np.searchsorted(firsts, piece.chunk.arrays.last_offset, side="right")
         indexes = np.flatnonzero(piece.is_new & (lows < highs)).tolist()
@@ -137,12 +137,11 @@ def _get_batch(piece: LogPiece, index: int) -> Batch:
     return Batch._make(column[index].item() for column in piece.chunk.arrays)
 
 
-def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
-    """Checks that the log has the ranges. If that matters, it yields the base offsets of their aborted batches."""
-    name = f"{ranges[0].topic}-{ranges[0].partition}"
-    tracker = OutcomeTracker()
+def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> list[int]:
+    """Checks that the log has the ranges. If that matters, it returns the base offsets of their aborted batches."""
+    reader = LogReader(share.log, ranges[0].first_offset)
     present: Counter[AffectedRange] = Counter()
-    for piece, ranges_by_batch in _walk(share.log, ranges):
+    for piece, ranges_by_batch in _walk(reader, ranges):
         for index, touched in ranges_by_batch.items():
             batch = _get_batch(piece, index)
             _check_epoch(share, batch, touched[0])
@@ -151,8 +150,8 @@ def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
                     (part,) = span.cut(batch.base_offset, batch.last_offset + 1)
                     present[span] += part.offset_count
         if share.finding.depends_on_outcome(ranges[0]):
-            yield from _list_aborted(tracker, piece, list(ranges_by_batch), name)
-        if piece.end_offset > ranges[-1].last_offset and not len(tracker.open_batches.base_offset):
+            reader.follow(piece, np.isin(np.arange(len(piece.is_new)), list(ranges_by_batch)))
+        if reader.end_offset > ranges[-1].last_offset and not reader.is_waiting:
             break
     for span in ranges:
         if span.is_readable and present[span] < span.offset_count:
@@ -160,31 +159,24 @@ def _survey(share: LogShare, ranges: Sequence[AffectedRange]) -> Iterator[int]:
                 f"the log lacks some of {format_place(span)}, which the audit has seen. Pass a copy that has "
                 "them, or audit again to get the records that are left."
             )
-    if len(open_offsets := tracker.open_batches.base_offset):
-        raise AuditError(
-            f"the transaction at offset {open_offsets[0]} of {name} has no marker, so its records may still be "
-            "aborted. Try again when it has ended."
-        )
+    name = f"{ranges[0].topic}-{ranges[0].partition}"
+    uncommitted = reader.list_uncommitted()
+    for offset, outcome in uncommitted.items():
+        if outcome == UNKNOWN:
+            raise AuditError(explain_unknown_outcome(name, offset))
+        if outcome == OPEN:
+            raise AuditError(
+                f"the transaction at offset {offset} of {name} has no marker, so its records may still be "
+                "aborted. Try again when it has ended."
+            )
+    return list(uncommitted)
 
 
-def _list_aborted(
-    tracker: OutcomeTracker, piece: LogPiece, indexes: list[int], partition_name: str
-) -> list[int]:
-    is_wanted = piece.is_new & piece.chunk.arrays.is_control
-    is_wanted[indexes] = True
-    ended = tracker.add(BatchHeaders.from_arrays(piece.chunk.arrays).select(is_wanted))
-    data, outcomes, _ = ended
-    if len(doubted := piece.list_doubted(ended)):
-        raise AuditError(
-            f"{partition_name} has missing or unreadable offsets after offset {doubted[0]}, and the marker of that "
-            "transaction may be among them. Pass an earlier copy, or another replica."
-        )
-    if len(undecided := data.base_offset[outcomes == UNKNOWN]):
-        raise AuditError(
-            f"the cleaner has emptied the marker of the transaction at offset {undecided[0]} of {partition_name}, so "
-            "this log does not show whether its records were committed. Pass an earlier copy, or another replica."
-        )
-    return list(data.base_offset[outcomes == CONTROL_ABORT].tolist())
+def explain_unknown_outcome(partition_name: str, offset: int) -> str:
+    return (
+        f"this log does not show whether the records at offset {offset} of {partition_name} were committed, because "
+        "their marker may be missing or unreadable. Pass an earlier copy, or another replica."
+    )
 
 
 def _check_epoch(share: LogShare, batch: Batch, span: AffectedRange) -> None:
@@ -202,7 +194,8 @@ def _decode(
 ) -> Iterator[pa.RecordBatch]:
     rows: list[dict[str, Any]] = []
     size_bytes = 0
-    for piece, ranges_by_batch in _walk(share.log, ranges):
+    reader = LogReader(share.log, ranges[0].first_offset)
+    for piece, ranges_by_batch in _walk(reader, ranges):
         for index, touched in ranges_by_batch.items():
             batch = _get_batch(piece, index)
             for span in () if batch.is_control else touched:
@@ -215,7 +208,7 @@ def _decode(
                 yield pa.RecordBatch.from_pylist(rows, _SCHEMA)
                 rows = []
                 size_bytes = 0
-        if piece.end_offset > ranges[-1].last_offset:
+        if reader.end_offset > ranges[-1].last_offset:
             break
     yield pa.RecordBatch.from_pylist(rows, _SCHEMA)
 

@@ -28,12 +28,13 @@ from pipeline.applications.sends.matching import ID, IS_ACKNOWLEDGED
 from pipeline.applications.sends.sources import LOCATOR, hash_sends, open_sends
 from pipeline.bronze.ingest.shares import pack_shares, unpack_shares
 from pipeline.model.affected_range import AffectedRange
-from pipeline.model.errors import UsageError
+from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary
 from pipeline.model.text import format_count, sanitise
-from pipeline.repair.records import LogShare, plan_shares
-from pipeline.replay.next_marker import BatchHeaders, OutcomeTracker
+from pipeline.repair.reader import LogReader
+from pipeline.repair.records import LogShare, explain_unknown_outcome, plan_shares
+from pipeline.replay.next_marker import UNKNOWN
 from pipeline.settings.applications import DeclaredApplication, EventId, read_stored_application
 from pipeline.settings.config import Config
 from pipeline.settings.sends import SendSource
@@ -48,6 +49,7 @@ from schemas.delivery import DELIVERY_OUTPUT
 from schemas.gold import PROOF, Effect
 from schemas.sends import MISSING_SEND
 
+_RECORDS = "hash_high bigint, hash_low bigint, log string, base_offset bigint, is_unknown boolean"
 _NO_IDS = (
     "no id could be read in the topics, so the result may hold sends that have arrived. If the records need a schema, "
     "give your settings with conf."
@@ -91,6 +93,7 @@ def read_missing_rows(
         config: It names the copy or the cluster. It also gives what no run stores: SQL, and the formats of records.
 
     Raises:
+        AuditError: The log does not show whether the only record of such a send was committed.
         UsageError, WrongTable
     """
     if "redaction" in summary:
@@ -127,12 +130,26 @@ def read_missing_rows(
     shares = _plan_topics(tables, entry, finding, config, summary["cluster_id"])
     assert entry.by
     read_ids = partial(_read_ids, entry.by.output, list(map(load_decoder, formats)), hash_key)
-    present = pack_shares(spark, shares).mapInArrow(read_ids, "hash_high bigint, hash_low bigint")
-    missing = keep_rows(candidates.join(present, ID, "left_anti").dropDuplicates(ID))
+    records = pack_shares(spark, shares).mapInArrow(read_ids, _RECORDS)
+    missing = _select_missing(candidates, records)
     ordered = missing.orderBy("sent_ms", "line", "partition", "offset")
-    warning = _NO_IDS if present.isEmpty() else _compare_counts(missing, finding)
+    warning = _NO_IDS if records.isEmpty() else _compare_counts(missing, finding)
     rows = _add_other_columns(ordered.select("row.*"), entry.sent)
     return MissingRows(rows, ordered.select("event_id.*"), entry.by, warning)
+
+
+def _select_missing(candidates: DataFrame, records: DataFrame) -> DataFrame:
+    """A record with an unknown outcome shows neither that its send has arrived, nor that it must be sent again."""
+    copy = F.struct("is_unknown", "log", "base_offset")
+    best_copies = (
+        records.join(candidates, ID, "left_semi").groupBy(ID).agg(F.min(copy).alias("best_copy"))
+    )
+    unsure = candidates.join(best_copies, ID, "left").where("best_copy.is_unknown IS NOT FALSE")
+    missing = keep_rows(unsure.dropDuplicates(ID))
+    ((unknown,),) = missing.agg(F.min("best_copy")).collect()
+    if unknown:
+        raise AuditError(explain_unknown_outcome(sanitise(unknown.log), unknown.base_offset))
+    return missing
 
 
 def _add_other_columns(rows: DataFrame, source: SendSource) -> DataFrame:
@@ -200,26 +217,38 @@ def _read_ids(
 ) -> Iterator[pa.RecordBatch]:
     """Yields the ids of all records that are not aborted. One in an open transaction may still arrive."""
     for share in unpack_shares(packed):
-        topic = share.finding.ranges[0].topic
+        topic, partition = share.finding.ranges[0].topic, share.finding.ranges[0].partition
         chosen = {place: choose_decoder(decoders, topic, place) for place in ("key", "value")}
-        aborted = _list_aborted(share)
-        for chunk in share.log.read(0):
-            is_skipped = chunk.arrays.is_control | np.isin(chunk.arrays.base_offset, aborted)
-            indexes = np.flatnonzero(~is_skipped & (chunk.arrays.records_count > 0)).tolist()
+        aborted, unknown = _list_aborted_and_unknown(share)
+        for chunk, is_new in LogReader(share.log, 0).read_pieces():
+            batches = chunk.arrays
+            is_skipped = batches.is_control | np.isin(batches.base_offset, aborted)
+            indexes = np.flatnonzero(is_new & ~is_skipped & (batches.records_count > 0)).tolist()
             for records in locate_records((index, chunk.batch_bytes(index)) for index in indexes):
                 hashes, reasons = Identities(records, chosen, hash_key).hash(identity)
                 hashes = np.delete(hashes, list(reasons), axis=0)
-                yield pa.record_batch({"hash_high": hashes[:, 0], "hash_low": hashes[:, 1]})
+                base_offsets = np.delete(batches.base_offset[records.batch], list(reasons))
+                yield pa.record_batch(
+                    {
+                        "hash_high": hashes[:, 0],
+                        "hash_low": hashes[:, 1],
+                        "log": pa.repeat(f"{topic}-{partition}", len(hashes)),
+                        "base_offset": base_offsets,
+                        "is_unknown": np.isin(base_offsets, unknown),
+                    }
+                )
 
 
-def _list_aborted(share: LogShare) -> list[int]:
-    """Returns the base offsets of the aborted batches."""
-    tracker = OutcomeTracker()
-    offsets: list[int] = []
-    for chunk in share.log.read(0):
-        batches, outcomes, _ = tracker.add(BatchHeaders.from_arrays(chunk.arrays))
-        offsets += batches.base_offset[outcomes == CONTROL_ABORT].tolist()
-    return offsets
+def _list_aborted_and_unknown(share: LogShare) -> tuple[list[int], list[int]]:
+    """Returns the base offsets of the batches with these outcomes."""
+    reader = LogReader(share.log, 0)
+    for piece in reader.read_pieces():
+        reader.follow(piece, piece.is_new)
+    outcomes = reader.list_uncommitted()
+    return (
+        [offset for offset in outcomes if outcomes[offset] == CONTROL_ABORT],
+        [offset for offset in outcomes if outcomes[offset] == UNKNOWN],
+    )
 
 
 def _compare_counts(missing: DataFrame, finding: Finding) -> str:

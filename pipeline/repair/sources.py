@@ -12,21 +12,23 @@ from pipeline.bronze.cluster.fetch.audit_input import fetch_payloads
 from pipeline.bronze.cluster.fetch.batches import BatchReader, NotFetched
 from pipeline.bronze.cluster.fetch.cluster import Source, connect
 from pipeline.bronze.cluster.messages import PartitionInfo
+from pipeline.bronze.coverage.files.lost_parts import find_cleaned_below
 from pipeline.bronze.ingest.tasks import Task, list_tasks
-from pipeline.bronze.inputs.inventory import UNKNOWN_CLUSTER, Plan, Replica
+from pipeline.bronze.inputs.inventory import UNKNOWN_CLUSTER
 from pipeline.bronze.inputs.plan import build_plan
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
 from pipeline.replay.columns import HIGH
 from pipeline.settings.config import Config
-from pipeline.silver.record_reader import read_chunks
+from pipeline.silver.record_reader import scan_again
 from pipeline.wire.arrays import Chunk
+from pipeline.wire.batch import Damage
 from pipeline.wire.examine import read_from
 from pipeline.wire.scan import scan
 
-ReadLog = Callable[[int], Iterator[Chunk]]
-"""Yields the batches from an offset to the end of the log. The first ones may lie before that offset."""
+ReadLog = Callable[[int], Iterator[tuple[int, Chunk | Damage]]]
+"""Yields what follows an offset, each piece after the name of its segment. The first batches may lie before it."""
 
 
 class AuditedLog(NamedTuple):
@@ -38,9 +40,16 @@ class AuditedLog(NamedTuple):
     broker_id: int | None = None
     copy: int = 0
     is_damaged: bool = False
+    log_end_offset: int = 0
+    high_watermark: int | None = None
 
     def __str__(self) -> str:
         return f"{self.topic}-{self.partition}"
+
+    @property
+    def known_end(self) -> int:
+        """A damaged log may go on after the last batch that the run could read."""
+        return max(self.log_end_offset + self.is_damaged, self.high_watermark or 0)
 
     def is_same(self, topic: str, partition: int, topic_id: str | None) -> bool:
         """The id tells a new topic of the same name, and finds a topic whose name was redacted."""
@@ -50,10 +59,16 @@ class AuditedLog(NamedTuple):
 
 
 class OpenedLog(NamedTuple):
-    """Below `compacted_below`, the broker's own log may have gaps. A later gap is a part that the copy has lost."""
+    """A log that `reader.py` can read.
+
+    Attributes:
+        cleaned_below: See `find_cleaned_below`.
+        known_end: The log is known to reach this offset. If it ends earlier, a marker may be cut off.
+    """
 
     read: ReadLog
-    compacted_below: int
+    cleaned_below: int
+    known_end: int
 
 
 def open_readers(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[OpenedLog]:
@@ -93,20 +108,10 @@ def open_copy(
                 f"the copy of {log} has no payloads. Pass bootstrap_servers, or the path of a copy with payloads."
             )
         parts = sorted(tasks[replica.replica_id], key=attrgetter("base_offset", "start"))
-        compacted_below = 0 if log.is_damaged else _find_compacted_end(plan, replica)
-        return OpenedLog(partial(_read_files, parts), compacted_below)
+        cleaned_below = find_cleaned_below(plan.log_dir_by_path[replica.log_dir_path], replica)
+        return OpenedLog(partial(_read_files, parts), cleaned_below, log.known_end)
 
     return list(map(open_log, logs))
-
-
-def _find_compacted_end(plan: Plan, replica: Replica) -> int:
-    """A fetched copy has no checkpoint of the cleaner, but it lists its files."""
-    log_dir = plan.log_dir_by_path[replica.log_dir_path]
-    if replica.lost_segments:
-        return 0
-    if log_dir.fetch:
-        return HIGH
-    return log_dir.cleaner_offsets.get((replica.topic, replica.partition), 0)
 
 
 def _open_cluster(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[OpenedLog]:
@@ -121,7 +126,7 @@ def _open_cluster(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -
                 if log.is_same(*partition.key, partition.format_topic_id()):
                     end = _find_end(client, partition, log)
                     read = partial(_fetch, source.divide_rate(len(logs)), partition, end)
-                    return OpenedLog(read, HIGH)
+                    return OpenedLog(read, HIGH, log.known_end)
             raise UsageError(
                 f"the cluster does not list the audited {log}. Either its topic was deleted and perhaps created "
                 "again, or this user lacks the permission Describe on it."
@@ -143,13 +148,15 @@ def _find_end(client: Client, partition: PartitionInfo, log: AuditedLog) -> int:
         raise AuditError(f"{log} cannot be read: {error}.") from None
 
 
-def _read_files(tasks: Sequence[Task], offset: int) -> Iterator[Chunk]:
+def _read_files(tasks: Sequence[Task], offset: int) -> Iterator[tuple[int, Chunk | Damage]]:
     first = max((task.base_offset for task in tasks if task.base_offset <= offset), default=0)
     for task in tasks:
         if task.base_offset >= first:
-            yield from read_chunks(task)
+            yield from ((task.base_offset, piece) for piece in scan_again(task))
 
 
-def _fetch(source: Source, partition: PartitionInfo, end: int, offset: int) -> Iterator[Chunk]:
+def _fetch(
+    source: Source, partition: PartitionInfo, end: int, offset: int
+) -> Iterator[tuple[int, Chunk | Damage]]:
     for data in fetch_payloads(source, partition, range(offset, end)):
-        yield from (part for part in scan(read_from(data), len(data)) if isinstance(part, Chunk))
+        yield from ((0, piece) for piece in scan(read_from(data), len(data)))

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from pipeline.replay.coordinator_activity import CoordinatorActivity, compute_known_until_ms
+from pipeline.replay.next_marker import Hole
 from pipeline.wire.sidecars.producer_snapshot import SnapshotEntry
 from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas.codes import LONG_SCAN_MS
@@ -165,6 +166,7 @@ class PartitionCoverage(NamedTuple):
         follows_noted_ends: A fetch took its end from its current leader, after it had noted those of the coordinators.
         has_one_clock: The cluster has a single broker, which is therefore the leader and every coordinator.
         may_be_former_leader: It was fetched from a leader that its followers did not confirm afterwards.
+        gaps: The offsets that the copy has lost before its last batch (`next_marker.py`).
     """
 
     history_start_offset: int
@@ -189,6 +191,7 @@ class PartitionCoverage(NamedTuple):
     follows_noted_ends: bool = False
     has_one_clock: bool = False
     may_be_former_leader: bool = False
+    gaps: tuple[Hole, ...] = ()
 
     @property
     def is_closed(self) -> bool:

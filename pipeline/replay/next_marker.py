@@ -11,6 +11,11 @@
 The cleaner can leave only the header of a marker. That marker has still ended its transaction, so a later one says
 nothing about these records. The replay of producers (`producer/arrays.py`) ends a transaction there too.
 
+A *gap* is a part of a log that the copy has lost, such as a damaged batch or a missing segment. It may have held a
+marker of any producer. So the outcome of a batch is also unknown if a gap lies between it and its next marker. The
+holes that the cleaner makes are no gaps: it keeps a marker as long as a record of its transaction is left.
+`silver.partition_txn` stores this result as `unknown_below_offset`.
+
 A replica that only ever got the header ignores it (Kafka: `ProducerAppendInfo.append`). So a rule that asks what such a
 replica serves, and not how the transaction ended, leaves out the emptied markers first.
 
@@ -19,6 +24,7 @@ Tests: `tests/replay/test_next_marker.py`.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
@@ -31,13 +37,50 @@ from schemas.codes import ControlType
 OPEN = -1
 """The outcome of a batch whose marker has not been read."""
 UNKNOWN = -2
-"""The outcome of a batch whose marker has no readable record."""
+"""The outcome of a batch whose marker has no readable record, or may be in a gap."""
 
 _MARKER = "if(is_control, struct(base_offset AS offset, control_type AS type, max_timestamp_ms AS ms), NULL)"
 
 
+class Hole(NamedTuple):
+    """The offsets from `start` to before `stop`, for which no batch was read."""
+
+    start: int
+    stop: int
+
+
+def is_gap(hole: Hole, segment_offset: int, cleaned_below: int, *, has_unread_bytes: bool) -> bool:
+    """Whether the offsets that are missing between two batches are a gap.
+
+    Only the cleaner leaves a hole inside a readable segment. And a broker names a new segment after the end of the
+    previous one (Kafka: `UnifiedLog.roll`), so a later name shows a loss, unless the cleaner has been there.
+
+    Args:
+        segment_offset: The name of the segment that holds the second batch.
+        cleaned_below: The cleaner's checkpoint.
+        has_unread_bytes: Bytes between the two batches could not be read.
+    """
+    return hole.start < hole.stop and (
+        has_unread_bytes or segment_offset > max(hole.start, cleaned_below)
+    )
+
+
+def find_unknown_below(first_offsets: Longs, ended_at: Longs, gaps: Sequence[Hole]) -> Longs:
+    """Returns for each transaction the offset below which its records have an unknown outcome, or 0.
+
+    Args:
+        first_offsets: Where the records of each transaction begin.
+        ended_at: The offset of the producer's next marker, or `HIGH`.
+    """
+    starts, stops = np.array([(-1, 0), *sorted(gaps)]).T
+    last_stops = np.maximum.accumulate(stops)[starts.searchsorted(ended_at) - 1]
+    return np.where(last_stops > first_offsets, np.minimum(last_stops, ended_at), 0)
+
+
 def format_next_marker(log: str, marker: str = _MARKER) -> str:
     """Returns the SQL for the next marker of each row of `bronze.batch`. It is null if the batch is open.
+
+    It does not look for gaps.
 
     Args:
         log: The columns that identify a log.
@@ -84,6 +127,12 @@ class OutcomeTracker:
 
     def __init__(self) -> None:
         self.open_batches = BatchHeaders._make(np.empty(0, np.int64) for _ in BatchHeaders._fields)
+
+    def pass_gap(self) -> BatchHeaders:
+        """Call it at each gap. It returns the batches that were open, whose outcome is `UNKNOWN`."""
+        waiting = self.open_batches
+        self.open_batches = waiting.select(np.zeros(len(waiting.base_offset), np.bool_))
+        return waiting
 
     def add(self, new: BatchHeaders) -> BatchOutcomes:
         """Returns the outcomes of the batches that were open, and of the new ones."""

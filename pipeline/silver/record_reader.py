@@ -20,6 +20,7 @@ from pipeline.storage import workers
 from pipeline.storage.arrow import to_arrow
 from pipeline.storage.files import open_input
 from pipeline.wire.arrays import Chunk
+from pipeline.wire.batch import Damage
 from pipeline.wire.examine import read_from
 from pipeline.wire.scan import scan
 from schemas.codes import INTERNAL_TOPICS
@@ -72,19 +73,21 @@ def read_chunks(task: Task, first_offset: int = 0) -> Iterator[Chunk]:
     Raises:
         OSError: The file is still there, but can no longer be read.
     """
+    return (piece for piece in scan_again(task, first_offset) if isinstance(piece, Chunk))
+
+
+def scan_again(task: Task, first_offset: int = 0) -> Iterator[Chunk | Damage]:
+    """Works like `read_chunks`, and yields the damaged places too."""
     if task.fetch_payloads:
         for data in task.fetch_payloads(first_offset, task.reader_count):
-            yield from (
-                piece for piece in scan(read_from(data), len(data)) if isinstance(piece, Chunk)
-            )
+            yield from scan(read_from(data), len(data))
         return
     try:
         with open_input(task.path) as file:
             for piece in scan_part(task, file):
-                if isinstance(piece, Chunk):
-                    yield piece
-                elif piece.reason == "io":
+                if isinstance(piece, Damage) and piece.reason == "io":
                     raise OSError(None, piece.detail)
+                yield piece
     except FileNotFoundError:
         return
     except OSError as error:

@@ -403,5 +403,5 @@ def test_one_state_of_a_topic_hides_no_other(tmp_path: Path) -> None:
 
 def test_records_of_a_topic_that_the_last_copy_lacks_are_not_doubted(tmp_path):
     (copy,) = open_copies(RunTables(_write(tmp_path, {}), RUN_ID), summary(), [])
-    row = {"topic": "deleted", "partition": 0, "first_offset": 0, "last_offset": 5}
+    row = {"topic": "deleted", "partition": 0, "first_offset": 0, "unknown_below_offset": None}
     assert qualify_records(copy, [row]) == []

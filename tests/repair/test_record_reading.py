@@ -91,24 +91,35 @@ def test_an_emptied_marker_does_not_leave_the_outcome_to_a_later_one(tmp_path, l
         read([str(log.finish())], (0, 1))
 
 
-@pytest.mark.parametrize("segment_count", [1, 2])
-def test_a_marker_in_a_gap_does_not_leave_the_outcome_to_a_later_one(tmp_path, segment_count):
+@pytest.mark.parametrize("place", ["inside", "first", "last", "missing"])
+def test_a_marker_in_a_gap_does_not_leave_the_outcome_to_a_later_one(tmp_path, place):
     damaged = marker(2, ABORT)[:-1] + b"\xff"
     later = [write(3, 1), marker(5, COMMIT)]
     log = LogDir(tmp_path)
-    if segment_count == 1:
-        log.segment("orders", 0, [write(0, 1), damaged, *later])
-    else:
-        log.segment("orders", 0, [write(0, 1)])
-        log.segment("orders", 0, later)
+    segments = {
+        "inside": [[write(0, 1), damaged, *later]],
+        "first": [[write(0, 1)], [damaged, *later]],
+        "last": [[write(0, 1), damaged], later],
+        "missing": [[write(0, 1)], later],
+    }
+    for batches in segments[place]:
+        log.segment("orders", 0, batches)
+    if place != "missing":
+        log.cleaner_offsets["orders", 0] = 6
     copy = [str(log.finish())]
-    with pytest.raises(AuditError, match="after offset 0"):
+    with pytest.raises(AuditError, match="offset 0 of orders-0"):
         read(copy, (0, 1))
     assert [row["offset"] for row in read(copy, (3, 4))] == [3, 4]
 
 
-def test_a_gap_of_the_cleaner_hides_no_marker(tmp_path):
+@pytest.mark.parametrize("segment_count", [1, 2])
+def test_a_hole_of_the_cleaner_hides_no_marker(tmp_path, segment_count):
+    """Between two segments, only the checkpoint shows that the cleaner made it."""
     log = LogDir(tmp_path)
-    log.segment("orders", 0, [write(0, 1), marker(5, COMMIT)])
-    log.cleaner_offsets["orders", 0] = 5
+    if segment_count == 1:
+        log.segment("orders", 0, [write(0, 1), marker(5, COMMIT)])
+    else:
+        log.segment("orders", 0, [write(0, 1)])
+        log.segment("orders", 0, [marker(5, COMMIT)])
+        log.cleaner_offsets["orders", 0] = 5
     assert [row["offset"] for row in read([str(log.finish())], (0, 1))] == [0, 1]

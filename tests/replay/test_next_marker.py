@@ -3,11 +3,13 @@
 import numpy as np
 import pytest
 
+from pipeline.replay.columns import HIGH
 from pipeline.replay.next_marker import (
     OPEN,
     UNKNOWN,
     BatchHeaders,
     OutcomeTracker,
+    find_unknown_below,
     format_next_marker,
 )
 from tests.support.builders import ABORT, COMMIT
@@ -44,6 +46,22 @@ def test_arrays_in_steps_of_any_size(history, step):
         outcomes.update(zip(result.batches.base_offset, result.outcome))
     assert list(outcomes.values()) == CASES[history]
     assert len(tracker.open_batches.base_offset) == CASES[history].count(OPEN)
+
+
+@pytest.mark.parametrize(
+    ("gaps", "unknown_below"),
+    [
+        ([], [0, 0, 0]),
+        ([(1, 2)], [2, 0, 0]),
+        ([(1, 2), (3, 4)], [4, 0, 0]),
+        ([(6, 10)], [0, 0, 0]),
+        ([(16, 17), (12, 13)], [0, 13, 17]),
+        ([(0, 13)], [5, 13, 0]),
+    ],
+)
+def test_a_gap_affects_only_the_transactions_that_were_open_there(gaps, unknown_below):
+    first_offsets, ended_at = np.array([(0, 5), (10, 15), (14, HIGH)]).T
+    assert find_unknown_below(first_offsets, ended_at, gaps).tolist() == unknown_below
 
 
 def test_spark(spark):

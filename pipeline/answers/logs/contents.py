@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.model.text import format_count
 from pipeline.replay.columns import group_row_numbers
+from pipeline.replay.next_marker import UNKNOWN
 from pipeline.storage.arrow_arrays import to_longs
 from schemas import bronze, silver
 from schemas.codes import ControlType
@@ -32,6 +33,9 @@ class Content(Enum):
 
 
 _KINDS = list(Content)
+_TXN_COLUMNS = (
+    "replica_id", "producer_id", "first_offset", "marker_offset", "marker_type", "unknown_below_offset",
+)  # fmt: skip
 
 
 @dataclass
@@ -62,8 +66,9 @@ def count_contents(copy: CopyTables, stable: Mapping[int, range]) -> dict[int, C
     """Counts each replica from the start of its range to the log's end. The range stops at the last stable offset."""
     marker_type = pc.field("marker_type")
     is_hidden = marker_type.is_null() | (marker_type != ControlType.COMMIT.value)
+    is_hidden |= pc.field("unknown_below_offset") > 0
     pieces = [
-        piece.select(["replica_id", "producer_id", "first_offset", "marker_offset", "marker_type"])
+        piece.select(_TXN_COLUMNS)
         for piece in copy.scan(
             silver.PARTITION_TXN,
             is_hidden,
@@ -118,8 +123,11 @@ def _count_batches(batches: pa.Table, stable: range, hidden: Mapping[int, pa.Tab
         own = np.flatnonzero((producers == producer_id) & (transactional == 1))
         at = np.searchsorted(to_longs(transactions["first_offset"], -1), base[own], "right") - 1
         is_inside = (at >= 0) & (base[own] < to_longs(transactions["marker_offset"], -1)[at])
-        is_aborted = to_longs(transactions["marker_type"], -1)[at[is_inside]] == ControlType.ABORT
-        kinds[own[is_inside]] = np.where(is_aborted, code(Content.ABORTED), code(Content.UNDECIDED))
+        own, at = own[is_inside], at[is_inside]
+        outcomes = to_longs(transactions["marker_type"], UNKNOWN)[at]
+        outcomes[base[own] < to_longs(transactions["unknown_below_offset"], 0)[at]] = UNKNOWN
+        kinds[own[outcomes == ControlType.ABORT]] = code(Content.ABORTED)
+        kinds[own[outcomes == UNKNOWN]] = code(Content.UNDECIDED)
     kinds[control == 1] = code(Content.MARKER)
     skipped = np.maximum(stable.start - base, 0)
     # The header of a compacted batch does not show on which side of the start its records lie.

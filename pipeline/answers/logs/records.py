@@ -10,7 +10,7 @@ from pipeline.answers.answer import Cause, Fact, Part, Word, decide, weigh
 from pipeline.answers.consumers.offset_causes import BELOW_START_CAUSES
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import EXPIRED, READ_AGAIN
-from pipeline.answers.gaps import count_missing
+from pipeline.answers.gaps import count_missing, get_unknown_below
 from pipeline.answers.logs.contents import Content, Contents, count_contents
 from pipeline.answers.logs.partitions import (
     describe_high_watermark,
@@ -332,12 +332,7 @@ def _describe_transactional(
     if (
         partition_txn is None
         or (partition_txn["is_open"] and may_have_unread_marker(copy, partition_txn))
-        or count_missing(
-            copy,
-            replica,
-            batch["last_offset"] + 1,
-            partition_txn["marker_offset"] or replica["log_end_offset"],
-        )
+        or offset < get_unknown_below(copy, partition_txn)
     ):
         text = (
             f"{place} was written in a transaction of producer {batch['producer_id']}. A later part of the log is "

@@ -29,7 +29,7 @@ _Key = tuple[str, int]
 _ROUND_TIMEOUTS = 200_000
 """So many timeouts are held at a time. Each round searches the partition transactions once."""
 _WRITER = ("transactional_id", "producer_id")
-_PLACE = ("topic", "partition", "first_offset", "last_offset")
+_PLACE = ("topic", "partition", "first_offset", "last_offset", "unknown_below_offset")
 _ABORT = (*_WRITER, *_PLACE, "transaction_epoch", "transaction_offset", "record_count", "marker_ms")
 
 
@@ -48,6 +48,7 @@ class _Totals:
         place = places.setdefault(name_partition(row), {name: row[name] for name in _PLACE})
         place["first_offset"] = min(place["first_offset"], row["first_offset"])
         place["last_offset"] = max(place["last_offset"], row["last_offset"])
+        place["unknown_below_offset"] = place["unknown_below_offset"] or row["unknown_below_offset"]
 
     def merge(self, other: _Totals) -> None:
         self.records.update(other.records)

@@ -45,7 +45,8 @@ EVENT = pa.schema(
 )
 """`remark` says why a record has no id. In a row without a hash, it names the count that `weight` holds.
 `order_value` is the hash of `per` for `same_order`, and the number of `by` for `ordered`.
-`is_aborted` is also true in a transaction that is still open."""
+`is_aborted` is also true in a transaction that is still open. If the outcome of a record is unknown, only the input
+of a pipeline gives an event. That is like the event of an open transaction, because it may have an output or not."""
 
 BALANCED = 5
 SOURCE, TARGET, _NEVER_BALANCED = 2, 3, 6
@@ -53,7 +54,11 @@ SOURCE, TARGET, _NEVER_BALANCED = 2, 3, 6
 
 
 OFFSETS = "offsets"
-"""Counts all that was read, with markers and aborted records, so that every offset is accounted for."""
+"""Counts all that was read, with markers and aborted records, so that every offset is accounted for.
+
+Records with an unknown outcome are left out, like those that cannot be read."""
+UNKNOWN_OUTCOME = "unknown_outcome"
+"""Counts such records in the outputs of a producer."""
 
 
 class Zone(IntEnum):
@@ -128,22 +133,28 @@ def read_events(
     decoders: Sequence[Decoder], hash_key: bytes, batches: Iterator[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
     """Maps packed shares of `LogPart`, and the uncommitted transactions in them, to rows of `EVENT`."""
-    for part, uncommitted in unpack_parts(batches):
+    for part, uncommitted, unknown in unpack_parts(batches):
         chosen = {
             place: choose_decoder(decoders, part.task.topic, place) for place in ("key", "value")
         }
-        yield from _read_part(part, uncommitted, chosen, hash_key)
+        yield from _read_part(part, uncommitted, unknown, chosen, hash_key)
 
 
-def unpack_parts(batches: Iterator[pa.RecordBatch]) -> Iterator[tuple[LogPart, Uncommitted]]:
-    """Yields what a task has received from `share_logs`."""
+def unpack_parts(
+    batches: Iterator[pa.RecordBatch],
+) -> Iterator[tuple[LogPart, Uncommitted, Uncommitted]]:
+    """Yields each part from `share_logs` with all that is not known to be committed, and with what is unknown."""
     if not (received := list(batches)):
         return
     rows = pa.Table.from_batches(received)
     for packed in rows["packed"].drop_null().to_pylist():
         for part in unpickle_share(packed):
             uncommitted = rows.filter(pc.field("replica_id") == part.task.replica_id)
-            yield part, Uncommitted(uncommitted)
+            yield (
+                part,
+                Uncommitted(uncommitted),
+                Uncommitted(uncommitted.filter(pc.field("is_unknown"))),
+            )
 
 
 def choose_decoder(decoders: Sequence[Decoder], topic: str, place: str) -> Decode:
@@ -154,7 +165,7 @@ def choose_decoder(decoders: Sequence[Decoder], topic: str, place: str) -> Decod
 
 
 class Uncommitted:
-    """The transactions of one log that have no COMMIT marker."""
+    """Some transactions of one log that are not known to be committed."""
 
     def __init__(self, rows: pa.Table) -> None:
         rows = rows.sort_by([("producer_id", "ascending"), ("first_offset", "ascending")])
@@ -179,7 +190,11 @@ class Uncommitted:
 
 
 def _read_part(
-    part: LogPart, uncommitted: Uncommitted, decoders: Mapping[str, Decode], hash_key: bytes
+    part: LogPart,
+    uncommitted: Uncommitted,
+    unknown: Uncommitted,
+    decoders: Mapping[str, Decode],
+    hash_key: bytes,
 ) -> Iterator[pa.RecordBatch]:
     """Yields the events, and then the counts."""
     start = part.offsets.start
@@ -195,11 +210,14 @@ def _read_part(
         inside = np.minimum(batches.last_offset + 1, stop) - np.maximum(batches.base_offset, start)
         inside = inside.clip(0, batches.records_count.clip(0))
         is_aborted = uncommitted.contains(batches)
+        is_unknown = unknown.contains(batches) & ~batches.is_control
         is_skipped = batches.is_control if inputs else batches.is_control | is_aborted
-        totals[OFFSETS] += int(inside[is_skipped].sum())
+        totals[OFFSETS] += int(inside[is_skipped].sum()) - int(inside[is_unknown].sum())
         wanted = np.flatnonzero((inside > 0) & ~is_skipped).tolist()
         for located in locate_records((index, chunk.batch_bytes(index)) for index in wanted):
-            for records, places in _sort_out(located, batches, is_aborted, part.offsets):
+            for records, places in _sort_out(
+                located, batches, is_aborted, is_unknown, part.offsets
+            ):
                 totals.update(_count_records(records))
                 ids = Identities(records, decoders, hash_key, expected)
                 for reading in inputs if places["is_aborted"][0] else part.readings:
@@ -253,20 +271,21 @@ def _build_counts(
 
 
 def _sort_out(
-    records: RecordArrays, batches: BatchArrays, is_aborted: Array, wanted: range
+    records: RecordArrays, batches: BatchArrays, is_aborted: Array, is_unknown: Array, wanted: range
 ) -> Iterator[tuple[RecordArrays, dict[str, Array]]]:
-    """Yields records with their places, in groups that agree in `is_tombstone` and `is_aborted`."""
+    """Yields records with their places, in groups that agree in `is_tombstone`, `is_aborted` and `is_unknown`."""
     places = {
         "is_tombstone": records.value_size < 0,
         "is_aborted": is_aborted[records.batch],
+        "is_unknown": is_unknown[records.batch],
         "offset": batches.base_offset[records.batch] + records.offset_delta,
         "producer_id": batches.producer_id[records.batch],
         "producer_epoch": batches.producer_epoch[records.batch],
         "is_transactional": batches.is_transactional[records.batch],
     }
     is_wanted = (places["offset"] >= wanted.start) & (places["offset"] < wanted.stop)
-    groups = places["is_tombstone"] + 2 * places["is_aborted"]
-    for group in range(4):
+    groups = places["is_tombstone"] + 2 * places["is_aborted"] + 4 * places["is_unknown"]
+    for group in np.flatnonzero(np.bincount(groups)):
         if (rows := is_wanted & (groups == group)).any():
             yield records.select(rows), {name: column[rows] for name, column in places.items()}
 
@@ -306,6 +325,11 @@ def _build_events(
     identity = _choose_identity(reading, are_tombstones)
     zones = (places["offset"] >= due.start).astype(np.int8)
     zones += places["offset"] >= max(due.start, due.stop)
+    if places["is_unknown"][0]:
+        if isinstance(rule, DeliveryRule) and rule.has_sends:
+            counts[UNKNOWN_OUTCOME] += count
+            return
+        zones[:] = Zone.PENDING
     is_counted = reading.is_pipeline_input and not are_aborted
     if identity and reading.is_selective:
         is_counted = False

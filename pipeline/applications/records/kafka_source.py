@@ -54,8 +54,8 @@ def read_records(
 ) -> DataFrame:
     """Returns the records in `LogWindow.read`. A row without an offset stands for records that cannot be read.
 
-    The additional column `is_committed` is false in a transaction that is aborted or open. With `changes`, the
-    rows also have the columns of `CHANGE`.
+    The additional column `is_committed` is false in a transaction that is aborted or open, and null if its outcome
+    is unknown. With `changes`, the rows also have the columns of `CHANGE`.
     """
     readings = [Reading(number, window) for number, window in enumerate(windows)]
     shares = share_logs(run, readings, read_transactions(run, readings, Span.HISTORY))
@@ -72,7 +72,12 @@ def is_read_failure(error: Exception) -> bool:
 
 
 def make_empty_source(spark: SparkSession) -> DataFrame:
-    records = spark.createDataFrame(_RECORD.empty_table())
+    return make_source(spark, [])
+
+
+def make_source(spark: SparkSession, rows: Sequence[_Row]) -> DataFrame:
+    """Takes a few rows of `decode_batch`, each with its `topic` and `partition`."""
+    records = spark.createDataFrame(pa.Table.from_pylist(rows, _RECORD))
     return _convert_timestamp(records).select(SOURCE_COLUMNS)
 
 
@@ -86,8 +91,8 @@ def _read_shares(
 ) -> Iterator[pa.RecordBatch]:
     rows: list[_Row] = []
     size = 0
-    for part, uncommitted in unpack_parts(shares):
-        for row in _read_part(part, uncommitted, with_headers):
+    for part, uncommitted, unknown in unpack_parts(shares):
+        for row in _read_part(part, uncommitted, unknown, with_headers):
             rows.append(row)
             value = row.get("value")
             size += _BYTES_PER_ROW + (len(value) if isinstance(value, bytes) else 0)
@@ -106,7 +111,9 @@ def _to_batch(rows: list[_Row], changes: ChangeReader | None) -> pa.RecordBatch:
     return pa.record_batch([*batch.columns, *changes.read(rows).columns], schema=_WITH_CHANGE)
 
 
-def _read_part(part: LogPart, uncommitted: Uncommitted, with_headers: bool) -> Iterator[_Row]:
+def _read_part(
+    part: LogPart, uncommitted: Uncommitted, unknown: Uncommitted, with_headers: bool
+) -> Iterator[_Row]:
     window = part.readings[0].window
     place: _Row = {"topic": window.topic, "partition": window.partition}
     # Retention goes on during a fetch. It takes only the oldest records, which then count as unchecked.
@@ -115,12 +122,15 @@ def _read_part(part: LogPart, uncommitted: Uncommitted, with_headers: bool) -> I
         is_file_lost = False
         batches = chunk.arrays
         is_uncommitted = uncommitted.contains(batches)
+        is_unknown = unknown.contains(batches)
         is_wanted = ~batches.is_control & (batches.last_offset >= part.offsets.start)
         is_wanted &= batches.base_offset < part.offsets.stop
         for index in np.flatnonzero(is_wanted).tolist():
-            of_batch = place | {"is_committed": not is_uncommitted[index]}
+            of_batch = place | {
+                "is_committed": None if is_unknown[index] else not is_uncommitted[index]
+            }
             try:
-                rows = _decode_batch(chunk, index, part.offsets, with_headers)
+                rows = decode_batch(chunk, index, part.offsets, with_headers)
             except WireError:
                 yield place
             else:
@@ -129,7 +139,8 @@ def _read_part(part: LogPart, uncommitted: Uncommitted, with_headers: bool) -> I
         yield place
 
 
-def _decode_batch(chunk: Chunk, index: int, offsets: range, with_headers: bool) -> list[_Row]:
+def decode_batch(chunk: Chunk, index: int, offsets: range, with_headers: bool) -> list[_Row]:
+    """Returns those of its records that lie within some offsets. Raises `WireError`."""
     batch = chunk.batch_bytes(index)
     headers = decode_record_headers(batch) if with_headers else {}
     timestamp_type = int(chunk.arrays.timestamp_type[index])

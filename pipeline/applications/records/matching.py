@@ -153,6 +153,19 @@ def _divide_logs(run: ActiveRun, readings: Sequence[Reading]) -> list[list[LogPa
     return [[part for task in share for part in list_parts(task)] for share in shares]
 
 
+def _list_uncommitted(transactions: DataFrame) -> DataFrame:
+    """Returns the offsets of each producer that are aborted or open, and with `is_unknown` those that may be."""
+    before_gap = """struct(first_offset, least(last_offset, unknown_below_offset - 1) AS last_offset,
+        true AS is_unknown)"""
+    rest = """struct(greatest(first_offset, unknown_below_offset) AS first_offset, last_offset,
+        marker_type IS NULL AND NOT is_open AS is_unknown)"""
+    parts = f"""array(if(unknown_below_offset > 0, {before_gap}, NULL),
+        if(marker_type <=> {CONTROL_COMMIT:d}, NULL, {rest}))"""
+    return transactions.selectExpr("replica_id", "producer_id", f"inline({parts})").where(
+        "first_offset <= last_offset"
+    )
+
+
 def share_logs(run: ActiveRun, readings: Sequence[Reading], transactions: DataFrame) -> DataFrame:
     """Gives each task its files and the uncommitted transactions in them, so that no record waits for its outcome."""
     shares = _divide_logs(run, readings)
@@ -164,10 +177,10 @@ def share_logs(run: ActiveRun, readings: Sequence[Reading], transactions: DataFr
     }
     ddl = "share int, replica_id bigint, span_first bigint, span_last bigint"
     uncommitted = (
-        transactions.filter(~F.col("marker_type").eqNullSafe(CONTROL_COMMIT))
+        _list_uncommitted(transactions)
         .join(F.broadcast(make_local_frame(run.spark, list(spans), ddl)), "replica_id")
         .filter("first_offset <= span_last AND last_offset >= span_first")
-        .select("share", "replica_id", "producer_id", "first_offset", "last_offset")
+        .select("share", "replica_id", "producer_id", "first_offset", "last_offset", "is_unknown")
     )
     rows = pickle_as_rows(run.spark, shares).unionByName(uncommitted, allowMissingColumns=True)
     return send_to_shares(rows, len(shares))

@@ -13,6 +13,7 @@ from pyspark.sql import functions as F
 from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.records.events import (
     OFFSETS,
+    UNKNOWN_OUTCOME,
     DeliveryRule,
     Reading,
     is_in_tombstone,
@@ -47,7 +48,7 @@ class TopicRecords(NamedTuple):
 
     Attributes:
         logs: The partitions. One starts later than in the copy if the broker has since removed its records, and is not
-            intact if some of its records could not be read.
+            intact if some of its records could not be read, or have an unknown outcome. These have no row.
         rows: One for each record that has passed the sieve. `log` is its position in `logs`, and its hashes are null
             if it has no id. `is_readable`, `is_open` and `is_aborted` say how its transaction stands. `is_certain`
             marks a readable record that can prove a repeat: it is no tombstone, and the log still shows that it was
@@ -160,6 +161,11 @@ def _apply_signs(run: ActiveRun, logs: Sequence[Log], signs: Sequence[_Sign]) ->
                 unread[log.replica_id] -= sign.weight
             elif sign.remark == ComparisonSign.GONE and not log.skips_offsets:
                 starts[log.replica_id] = sign.last_offset + 1
+    with_unknown = {sign.reading % len(logs) for sign in signs if sign.remark == UNKNOWN_OUTCOME}
+    logs = [
+        log._replace(is_intact=False) if number in with_unknown else log
+        for number, log in enumerate(logs)
+    ]
     return [
         log._replace(start=starts[log.replica_id])
         if log.replica_id in starts

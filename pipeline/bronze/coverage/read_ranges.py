@@ -299,6 +299,7 @@ def _cover_logs(
             seen_ms=_estimate_seen_ms(replica, config, newest_ms),
             unbroken_offset=replica.unbroken_offset,
             has_one_clock=current.is_single_broker,
+            gaps=replica.gaps,
         )
         yield replica, log
 

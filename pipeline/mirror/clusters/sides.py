@@ -10,6 +10,7 @@ from operator import attrgetter
 
 from pipeline.bronze.coverage.copied_log import find_planned_start
 from pipeline.bronze.coverage.fetches.fetched_copies import find_partition_counts, list_notes
+from pipeline.bronze.coverage.files.lost_parts import find_cleaned_below
 from pipeline.bronze.ingest.tasks import Task, list_tasks
 from pipeline.bronze.inputs.inventory import Plan, Replica
 from pipeline.mirror.clusters.asked_groups import AskedGroups
@@ -142,6 +143,7 @@ class MirrorSide:
             tasks=tasks,
             deleted_below=deleted_below,
             copied_from=max(deleted_below, tasks[0].base_offset),
+            cleaned_below=find_cleaned_below(log_dir, replica),
             high_watermark=log_dir.high_watermarks.get((topic, partition), 0),
             is_compacted="compact" in policy or (topic, partition) in log_dir.cleaner_offsets,
             has_retention=not policy or "delete" in policy,

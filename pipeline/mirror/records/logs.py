@@ -36,6 +36,7 @@ class MirrorLog(NamedTuple):
     Attributes:
         deleted_below, copied_from: See `CopiedLog`.
         is_fetched: A fetch leaves out no batch, so a hole in the copy is one in the log.
+        cleaned_below: See `find_cleaned_below`.
         fetched_end: The high watermark, if a fetch has noted it.
         high_watermark: The one in the checkpoint of the copy, which may be older.
         has_grown, may_skip_offsets: See `FetchedLog`.
@@ -48,6 +49,7 @@ class MirrorLog(NamedTuple):
     deleted_below: int = 0
     copied_from: int = 0
     is_fetched: bool = False
+    cleaned_below: int = 0
     fetched_end: int | None = None
     high_watermark: int = 0
     is_compacted: bool = False

@@ -16,7 +16,14 @@ from pipeline.bronze.ingest.read_file import scan_part
 from pipeline.mirror.records.hashing import RecordHasher, add_timestamps
 from pipeline.mirror.records.logs import HashedLog, MirrorLog, Outcome, UnreadableLog
 from pipeline.mirror.records.sequences import Hashes, map_file, spill
-from pipeline.replay.next_marker import UNKNOWN, BatchHeaders, BatchOutcomes, OutcomeTracker
+from pipeline.replay.next_marker import (
+    UNKNOWN,
+    BatchHeaders,
+    BatchOutcomes,
+    Hole,
+    OutcomeTracker,
+    is_gap,
+)
 from pipeline.silver.record_reader import read_chunks
 from pipeline.storage.files import open_input
 from pipeline.wire.arrays import Array, BatchArrays, Chunk, LogExtent
@@ -50,7 +57,14 @@ class MirrorLogReader:
         extent = LogExtent(log.copied_from)
         tracker = OutcomeTracker()
         aborted: list[tuple[int, int, int]] = []
-        for batches in _read_headers(log):
+        for segment_offset, batches in _read_headers(log):
+            hole = Hole(extent.end_offset, batches.base_offset[0])
+            is_lost = is_gap(hole, segment_offset, log.cleaned_below, has_unread_bytes=False)
+            if is_lost and len(unknown := tracker.pass_gap().base_offset):
+                raise UnreadableLog(
+                    f"the copy of {log} lacks offsets before {hole.stop}, and the marker of the transaction at "
+                    f"offset {unknown[0]} may be among them"
+                )
             extent.add(batches)
             outcomes = tracker.add(BatchHeaders.from_arrays(batches))
             aborted += self._list_aborted(outcomes)
@@ -209,8 +223,9 @@ def _read_unfetched(log: MirrorLog) -> Iterator[Chunk]:
         yield from log.live.read(offsets)
 
 
-def _read_headers(log: MirrorLog) -> Iterator[BatchArrays]:
-    yield from (chunk.arrays for chunk in _read_unfetched(log))
+def _read_headers(log: MirrorLog) -> Iterator[tuple[int, BatchArrays]]:
+    """Yields the batches, each time after the name of their segment."""
+    yield from ((0, chunk.arrays) for chunk in _read_unfetched(log))
     for task in log.tasks:
         try:
             with open_input(task.path) as file:
@@ -219,7 +234,7 @@ def _read_headers(log: MirrorLog) -> Iterator[BatchArrays]:
                         raise UnreadableLog(
                             f"{task.name} cannot be read at byte {piece.position}: {piece.detail}"
                         )
-                    yield piece.arrays
+                    yield task.base_offset, piece.arrays
         except OSError as error:
             raise UnreadableLog(f"{task.name} cannot be read: {error.strerror or error}") from None
 

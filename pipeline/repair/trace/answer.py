@@ -28,6 +28,7 @@ _ORDER = (
     Word.OPEN,
     Word.PENDING,
     Word.ARRIVED,
+    Word.CLEAR,
 )
 
 

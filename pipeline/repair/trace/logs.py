@@ -13,18 +13,18 @@ from pyspark.sql import DataFrame, SparkSession
 from pipeline.applications.records.events import choose_decoder
 from pipeline.applications.records.formats import Decoder
 from pipeline.applications.records.identity import Identities
+from pipeline.applications.records.kafka_source import decode_batch
 from pipeline.bronze.ingest.shares import count_cores, pack_shares, unpack_shares
 from pipeline.bronze.ingest.tasks import SHARES_PER_CORE
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.text import sanitise
-from pipeline.repair.gaps import read_pieces
+from pipeline.repair.reader import LogReader
 from pipeline.repair.sources import OpenedLog
 from pipeline.replay.columns import Mask
-from pipeline.replay.next_marker import OPEN, UNKNOWN, BatchHeaders, OutcomeTracker
+from pipeline.replay.next_marker import OPEN, UNKNOWN
 from pipeline.spark.tasks import SparkTasks
 from pipeline.storage import workers
 from pipeline.wire.arrays import Chunk
-from pipeline.wire.record import decode_records
 from pipeline.wire.record_arrays import RecordArrays, locate_records
 from schemas.codes import ControlType
 
@@ -49,16 +49,15 @@ _ID_SCHEMA = pa.schema(
 class IdLog(NamedTuple):
     """A partition, with each way in which a declaration identifies its records, such as `value.id`.
 
-    Attributes:
-        whole_end: The log is known to reach this offset. If it ends earlier, a marker may be cut off.
+    With `has_condition`, a pipeline reads it with `where`.
     """
 
     topic: str
     partition: int
     source: OpenedLog
-    whole_end: int
     identities: Sequence[str]
     decoders: Sequence[Decoder]
+    has_condition: bool
 
 
 class FoundRecord(NamedTuple):
@@ -67,6 +66,7 @@ class FoundRecord(NamedTuple):
     Attributes:
         outcome: As in `BatchOutcomes`. A record outside a transaction counts as committed.
         ids: Its id by each identity under which it has one.
+        source_row: Its columns in Spark's Kafka source. It is empty unless the log `has_condition`.
     """
 
     topic: str
@@ -76,6 +76,12 @@ class FoundRecord(NamedTuple):
     is_transactional: bool
     outcome: int
     ids: dict[str, EventKey]
+    is_tombstone: bool
+    source_row: dict[str, object]
+
+    @property
+    def place(self) -> tuple[str, int, int]:
+        return self.topic, self.partition, self.offset
 
     def __str__(self) -> str:
         return f"{self.topic}-{self.partition}@{self.offset}"
@@ -87,6 +93,10 @@ class FoundRecord(NamedTuple):
 
 def select_committed(records: Sequence[FoundRecord]) -> list[FoundRecord]:
     return [record for record in records if record.outcome == ControlType.COMMIT]
+
+
+def select_unknown(records: Sequence[FoundRecord]) -> list[FoundRecord]:
+    return [record for record in records if record.outcome == UNKNOWN]
 
 
 def format_id(event_key: EventKey) -> str:
@@ -125,15 +135,13 @@ def search_logs(
 
 def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
     found: list[tuple[int, FoundRecord]] = []
-    tracker = OutcomeTracker()
-    outcomes: dict[int, int] = {}
-    doubted: set[int] = set()
-    end_offset = present_count = unreadable_count = 0
+    reader = LogReader(log.source, 0)
+    present_count = unreadable_count = 0
     unreadable_reason = ""
-    for piece in read_pieces(log.source, 0):
-        chunk, is_new = piece.chunk, piece.is_new
+    for piece in reader.read_pieces():
+        chunk, is_new = piece
         batches = chunk.arrays
-        is_tracked = is_new & batches.is_control
+        has_id = np.zeros_like(is_new)
         undecoded_count = int(batches.records_count[is_new & ~batches.is_control].clip(0).sum())
         for records, ids in _read_ids(log, chunk, is_new):
             undecoded_count -= len(records.batch)
@@ -158,28 +166,24 @@ def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
                     for by, column in columns.items()
                     if row not in column.reasons
                 }
-                is_tracked[records.batch[row]] = True
+                has_id[records.batch[row]] = True
                 found.append(_describe_record(log, chunk, records, row, own))
         if undecoded_count:
             unreadable_count += undecoded_count
             unreadable_reason = unreadable_reason or _NOT_DECODED
-        ended = tracker.add(BatchHeaders.from_arrays(batches).select(is_tracked))
-        outcomes.update(
-            zip(ended.batches.base_offset.tolist(), ended.outcome.tolist(), strict=True)
-        )
-        doubted.update(piece.list_doubted(ended).tolist())
+        reader.follow(piece, has_id)
         present_count += int(batches.records_count[is_new].clip(0).sum())
-        end_offset = piece.end_offset
         if len(found) > MAX_COPIES:
             break
-    if end_offset < log.whole_end:
-        doubted.update(tracker.open_batches.base_offset.tolist())
-    outcomes |= dict.fromkeys(doubted, UNKNOWN)
+    uncommitted = reader.list_uncommitted()
     return SearchedLog(
         topic=log.topic,
         partition=log.partition,
-        records=[record._replace(outcome=outcomes[base_offset]) for base_offset, record in found],
-        end_offset=end_offset,
+        records=[
+            record._replace(outcome=uncommitted.get(base_offset, ControlType.COMMIT))
+            for base_offset, record in found
+        ],
+        end_offset=reader.end_offset,
         present_count=present_count,
         unreadable_count=unreadable_count,
         unreadable_reason=unreadable_reason,
@@ -193,17 +197,18 @@ def _describe_record(
     index = int(records.batch[row])
     base_offset = int(chunk.arrays.base_offset[index])
     offset = base_offset + int(records.offset_delta[row])
-    times = {
-        record.offset: record.timestamp_ms for record in decode_records(chunk.batch_bytes(index))
-    }
+    (columns,) = decode_batch(chunk, index, range(offset, offset + 1), log.has_condition)
+    source_row: dict[str, Any] = {"topic": log.topic, "partition": log.partition, **columns}
     return base_offset, FoundRecord(
         topic=log.topic,
         partition=log.partition,
         offset=offset,
-        timestamp_ms=times[offset],
+        timestamp_ms=source_row["timestamp"],
         is_transactional=bool(chunk.arrays.is_transactional[index]),
         outcome=OPEN,
         ids=ids,
+        is_tombstone=source_row["value"] is None,
+        source_row=source_row if log.has_condition else {},
     )
 
 
@@ -223,7 +228,7 @@ def to_id_frame(spark: SparkSession, windows: Sequence[tuple[IdLog, range]]) -> 
 
 def _read_windows(packed: Any) -> Iterator[pa.RecordBatch]:
     for log, offsets in unpack_shares(packed):
-        for chunk, is_new, _, _ in read_pieces(log.source, offsets.start):
+        for chunk, is_new in LogReader(log.source, offsets.start).read_pieces():
             is_inside = chunk.arrays.base_offset < offsets.stop
             for records, ids in _read_ids(log, chunk, is_new & is_inside):
                 values, reasons = ids.read(log.identities[0])

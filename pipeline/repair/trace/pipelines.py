@@ -12,9 +12,11 @@ from pipeline.model.affected_range import AffectedRange
 from pipeline.model.delivery import Delivery
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import format_count
-from pipeline.repair.trace.logs import FoundRecord, format_id, select_committed
+from pipeline.repair.trace.exclusions import Exclusions
+from pipeline.repair.trace.logs import FoundRecord, format_id, select_committed, select_unknown
 from pipeline.repair.trace.places import describe_uncommitted, has_gaps
 from pipeline.repair.trace.search import Sightings, Sources
+from pipeline.replay.next_marker import OPEN
 from pipeline.report.words import join_some
 from pipeline.settings.applications import DeclaredApplication
 from schemas.codes import ControlType
@@ -44,15 +46,22 @@ class _Passage(NamedTuple):
     inputs: Sequence[FoundRecord]
     outputs: Sequence[FoundRecord]
     output_count: int | None
+    exclusions: Exclusions
 
     @property
-    def committed_inputs(self) -> list[FoundRecord]:
-        return select_committed(self.inputs)
+    def excluded_inputs(self) -> list[FoundRecord]:
+        return [record for record in self.inputs if record.place in self.exclusions.places]
+
+    @property
+    def selected_inputs(self) -> list[FoundRecord]:
+        """The committed records that the declaration does not exclude."""
+        committed = select_committed(self.inputs)
+        return [record for record in committed if record.place not in self.exclusions.places]
 
     @property
     def owed_count(self) -> int:
         """How many input records need their own output."""
-        count = len(self.committed_inputs)
+        count = len(self.selected_inputs)
         return min(count, 1) if self.entry.deduplicates or self.entry.upserts else count
 
     @property
@@ -65,12 +74,20 @@ class _Passage(NamedTuple):
         most = self.entry.outputs_per_input.max
         return most is not None and (self.output_count or 0) > max(self.owed_count, 1) * most
 
+    @property
+    def is_single_delivery(self) -> bool:
+        """Whether one input has its output. Had `where` excluded that input, the audit would have a finding."""
+        return len(self.selected_inputs) == 1 and self.has_enough
+
     def describe_output(self) -> str:
         if self.output_count is None:
             return f"{self.entry.output_name} could not be searched for it."
         noun = "row" if self.entry.tables else "committed record"
         count = format_count(self.output_count, noun) if self.output_count else f"no {noun}"
-        return f"{self.entry.output_name} now has {count} for it."
+        text = f"{self.entry.output_name} now has {count} for it."
+        if excluded := join_some(list(map(str, self.excluded_inputs))):
+            text += f" The declaration of {self.entry.name} excludes {excluded}."
+        return text
 
 
 def judge_pipeline(
@@ -82,7 +99,7 @@ def judge_pipeline(
     outputs = sightings.list_records(entry.output_topics, entry.by and entry.by.output)
     rows = sightings.tables.get(entry.key)
     count = (rows and rows.row_count) if entry.tables else len(select_committed(outputs))
-    passage = _Passage(entry, inputs, outputs, count)
+    passage = _Passage(entry, inputs, outputs, count, sightings.exclusions[entry.key])
     inputs_by_other_id = [] if inputs else sightings.list_records(topics)
     if inputs_by_other_id:
         passage = passage._replace(inputs=inputs_by_other_id, output_count=None)
@@ -94,8 +111,15 @@ def judge_pipeline(
         yield Fact(Word.UNKNOWN, text, "no_table")
     elif inputs_by_other_id:
         yield _refer_to_other_id(passage)
-    elif passage.committed_inputs:
+    elif unknown := select_unknown([*inputs, *outputs]):
+        yield describe_uncommitted(unknown)
+    elif (problem := passage.exclusions.problem) and not passage.is_single_delivery:
+        text = f"{passage.describe_output()} It is not known which input of {entry.name} needs an output: {problem}."
+        yield Fact(Word.UNKNOWN, text, "no_condition")
+    elif passage.selected_inputs:
         yield _judge_without_finding(sources, sightings, passage, findings)
+    elif passage.excluded_inputs:
+        yield _judge_excluded(passage)
     elif count:
         text = (
             f"{passage.describe_output()} No committed record of {join_some(topics)} has this id."
@@ -104,6 +128,14 @@ def judge_pipeline(
         yield Fact(Word.ARRIVED if is_fine else Word.WARNING, text, "without_input")
     elif inputs:
         yield describe_uncommitted(inputs)
+
+
+def _judge_excluded(passage: _Passage) -> Fact:
+    """Takes an id whose committed input is all excluded."""
+    if any(record.outcome == OPEN for record in passage.inputs):
+        return describe_uncommitted(passage.inputs)
+    text = f"{passage.entry.name} should write nothing for it. {passage.describe_output()}"
+    return Fact(Word.WARNING if passage.output_count else Word.CLEAR, text, "excluded")
 
 
 def _cite_faults(
@@ -188,14 +220,14 @@ def _judge_without_finding(
         if (row.group_id, row.output) == entry.key
     }
     inputs = [
-        (record, rows.get((record.topic, record.partition))) for record in passage.committed_inputs
+        (record, rows.get((record.topic, record.partition))) for record in passage.selected_inputs
     ]
     pending = [record for record, row in inputs if _is_pending(record, row)]
     if passage.has_surplus:
         text = f"{state} That is more than {entry.name} should write, but the audit has no finding. {_AUDIT_AGAIN}"
         return Fact(Word.WARNING, text, "surplus")
     if passage.has_enough and passage.owed_count > 1:
-        places = join_some(list(map(str, passage.committed_inputs)))
+        places = join_some(list(map(str, passage.selected_inputs)))
         text = f"The input of {entry.name} has this id more than once, at {places}. {state}"
         return Fact(Word.WARNING, text, "repeated_input")
     # The row of an upserted key may be that of an older record.
@@ -233,7 +265,7 @@ def _describe_pending(passage: _Passage, record: FoundRecord, findings: Sequence
 def _explain_silence(entry: DeclaredApplication) -> str:
     if entry.upserts:
         return "With upserts, a row does not always show which record wrote it, and a delete leaves none."
-    if entry.where or not entry.outputs_per_input.min or entry.tombstones == "ignore":
+    if not entry.outputs_per_input.min:
         return f"The declaration allows {entry.name} to drop records."
     return (
         "The record may lie before the start of the pipeline, retention or a delete may have removed its output, or "

@@ -12,7 +12,7 @@ from pipeline.model.delivery import Delivery
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import format_count, format_utc
 from pipeline.repair.sends import read_instance
-from pipeline.repair.trace.logs import FoundRecord, select_committed
+from pipeline.repair.trace.logs import FoundRecord, select_committed, select_unknown
 from pipeline.repair.trace.places import describe_uncommitted, has_gaps
 from pipeline.repair.trace.search import Send, Sightings, SourceRows, Sources
 from pipeline.replay.next_marker import OPEN, UNKNOWN
@@ -66,6 +66,8 @@ def judge_producer(
     if committed := select_committed(records):
         if faults := list(_cite_surplus(entry, committed, findings)):
             yield from faults
+        elif unknown := select_unknown(records):
+            yield describe_uncommitted(unknown)
         elif outcomes or not _has_other_sender(sources, sightings, entry):
             yield _judge_present(entry, source, committed)
     elif any(record.outcome in (OPEN, UNKNOWN) for record in records):

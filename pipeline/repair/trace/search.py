@@ -21,6 +21,7 @@ from pipeline.applications.sends.sources import hash_source, open_sends
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import Summary
 from pipeline.repair.sources import AuditedLog, open_readers
+from pipeline.repair.trace.exclusions import Exclusions, find_exclusions
 from pipeline.repair.trace.logs import (
     MAX_COPIES,
     EventKey,
@@ -29,7 +30,6 @@ from pipeline.repair.trace.logs import (
     SearchedLog,
     search_logs,
 )
-from pipeline.report.words import Row
 from pipeline.settings.applications import DeclaredApplication, EventId, read_stored_application
 from pipeline.settings.config import Config
 from pipeline.silver.record_reader import make_hash_key
@@ -99,25 +99,20 @@ class Sources:
         ]
         readers = open_readers(self.config, self.summary["cluster_id"], logs)
         decoders = list(map(load_decoder, self.config.gate.records.formats))
+        filtered = {
+            topic for entry in self.declarations if entry.where for topic in self.list_inputs(entry)
+        }
         return [
             IdLog(
                 log.topic,
                 log.partition,
                 reader,
-                _find_whole_end(row),
                 identities[log.topic],
                 decoders,
+                log.topic in filtered,
             )
-            for log, reader, row in zip(logs, readers, replicas, strict=True)
+            for log, reader in zip(logs, readers, strict=True)
         ]
-
-
-def _find_whole_end(replica: Row | None) -> int:
-    """A damaged log may go on after the last batch that the run could read."""
-    if replica is None:
-        return 0
-    end: int = replica["log_end_offset"] + (1 if replica["is_damaged"] else 0)
-    return max(end, replica["high_watermark"] or 0)
 
 
 class TableRows(NamedTuple):
@@ -148,12 +143,13 @@ class SourceRows(NamedTuple):
 
 
 class Sightings(NamedTuple):
-    """All that was found of an id. `tables` and `sent` are by the `key` of a declaration."""
+    """All that was found of an id. `tables`, `sent` and `exclusions` are by the `key` of a declaration."""
 
     wanted: EventKey
     logs: Sequence[SearchedLog]
     tables: Mapping[tuple[str, str], TableRows]
     sent: Mapping[tuple[str, str], SourceRows]
+    exclusions: Mapping[tuple[str, str], Exclusions]
 
     def list_records(
         self, topics: Collection[str], identity: str | None = None
@@ -189,8 +185,13 @@ def search(spark: SparkSession, sources: Sources, wanted: EventKey) -> Sightings
                 f"more than {MAX_COPIES:,} records of {log.topic}-{log.partition} have this id, so it does not "
                 "identify one event. Set by to a unique id."
             )
-    found = Sightings(wanted, logs, {}, {key: rows.result() for key, rows in sends.items()})
-    return found._replace(tables=dict(_search_tables(spark, sources, found)))
+    found = Sightings(wanted, logs, {}, {key: rows.result() for key, rows in sends.items()}, {})
+    exclusions = {
+        entry.key: find_exclusions(spark, entry, found.list_records(sources.list_inputs(entry)))
+        for entry in sources.declarations
+        if not entry.producer
+    }
+    return found._replace(tables=dict(_search_tables(spark, sources, found)), exclusions=exclusions)
 
 
 def _has_id(identity: str, wanted: EventKey, hash_key: bytes) -> Column:

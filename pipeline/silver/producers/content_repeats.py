@@ -61,7 +61,7 @@ class CommittedTransactions(NamedTuple):
         return bool(at < high and 0 <= self.first_offset[at] <= offset)
 
 
-TXN_COLUMNS = ("marker_type", *CommittedTransactions._fields)
+TXN_COLUMNS = ("marker_type", "unknown_below_offset", *CommittedTransactions._fields)
 """The columns of `silver.partition_txn` that `hash_files` needs."""
 
 
@@ -102,10 +102,12 @@ def _read_commits(partition_txn: Scan, replica_id: int) -> CommittedTransactions
     scan = partition_txn.replace_conditions({"replica_id": [replica_id]}, is_commit)
     rows = pa.concat_tables([scan.search.schema.empty_table(), *read_sources(scan.list_sources())])
     rows = rows.sort_by([("producer_id", "ascending"), ("marker_offset", "ascending")])
+    first_offsets = to_longs(rows["first_offset"], UNSET)
+    known_from = np.maximum(first_offsets, to_longs(rows["unknown_below_offset"], 0))
     return CommittedTransactions(
         producer_id=to_longs(rows["producer_id"], UNSET),
         marker_offset=to_longs(rows["marker_offset"], UNSET),
-        first_offset=to_longs(rows["first_offset"], UNSET),
+        first_offset=np.where(first_offsets == UNSET, UNSET, known_from),
     )
 
 

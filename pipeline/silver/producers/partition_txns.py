@@ -19,8 +19,9 @@ import pyarrow as pa
 from pipeline.replay.columns import HIGH, LOW, Longs
 from pipeline.replay.log_coverage import NOT_COPIED, PartitionCoverage
 from pipeline.replay.markers.intervals import NONE
+from pipeline.replay.next_marker import find_unknown_below
 from pipeline.replay.producer.arrays import INPUT, PartitionTransactionBuilder
-from pipeline.silver.array_rows import Columns, take_rows
+from pipeline.silver.array_rows import Columns, count_rows, take_rows
 from pipeline.silver.producers.open_at_snapshot import restore_open
 from pipeline.storage.arrow_arrays import to_longs
 
@@ -52,6 +53,19 @@ def list_partition_txns(
     return restore_open(
         builder.finish(), log.state.entries if log.state else (), log.unbroken_offset
     )
+
+
+def find_unknown_outcomes(txns: Columns, log: PartitionCoverage) -> Longs:
+    """Takes the columns of `convert_partition_txns`, and returns `unknown_below_offset`."""
+    if not (log.gaps or log.is_end_lost):
+        return np.zeros(count_rows(txns), np.int64)
+    first_offsets = txns["first_offset"]
+    ended_at = np.where(txns["marker_offset"] == NONE, HIGH, txns["marker_offset"])
+    unknown_below = find_unknown_below(first_offsets, ended_at, log.gaps)
+    for row in np.flatnonzero(txns["is_open"]):
+        if log.may_have_lost_marker(int(first_offsets[row])):
+            unknown_below[row] = max(txns["last_offset"][row], first_offsets[row]) + 1
+    return np.where(txns["is_transactional"], unknown_below, 0)
 
 
 def convert_partition_txns(txns: dict[str, Longs]) -> Columns:

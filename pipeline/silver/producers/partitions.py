@@ -35,6 +35,7 @@ from pipeline.silver.producers.partition_rows import Judged, judge
 from pipeline.silver.producers.partition_txns import (
     add_batches,
     convert_partition_txns,
+    find_unknown_outcomes,
     list_partition_txns,
 )
 from pipeline.silver.producers.producer_state import DERIVED
@@ -172,6 +173,7 @@ class PartitionReplay:
     ) -> Iterator[ArrayRows]:
         """Yields the rows of all four tables. The masks select some of them."""
         names = name_replica(self._key, self._replica_id)
+        txns = txns | {"unknown_below_offset": find_unknown_outcomes(txns, self._log)}
         txns = _select_due(txns | judged.txn_columns, is_txn_due)
         expected = _select_due(self._expected | judged.expected_columns, is_expected_due)
         yield ArrayRows(silver.PARTITION_TXN, txns, names)

@@ -31,6 +31,7 @@ HASH_KEY = bytes(32)
 
 # A letter is an event, `-` a tombstone and `?` no JSON. A capital is aborted by the marker `!`. Brackets enclose what
 # is due. A fault is written with its offsets, where `>` means the output and `~` not exact. Other fates have a count.
+# `*` is a damaged marker.
 PIPELINES = [
     ("abc", "cab", {}, "due 3"),
     ("abcdef", "adde", {}, "due 6, lost 1-2, lost 5-5, repeated 3-3, repeated >2-2"),
@@ -43,6 +44,7 @@ PIPELINES = [
     ("[A!]a", "a", {}, "pending 1"),
     ("A!a", "aa", {}, "aborted ~0-0, due 1, resent 2-2, resent >1-1"),
     ("[a]B", "ab", {}, "due 1"),
+    ("aB*C!", "ab", {}, "due 1, undecoded 2"),
     ("aab", "aba", {}, "due 3, shared_id 1"),
     ("baa", "ba", {}, "due 3, lost ~1-1, maybe_lost ~1-2, shared_id 1"),
     (
@@ -131,8 +133,10 @@ class Logs:
 
     def write_events(self, topic, text):
         for letter in text.replace("[", "").replace("]", ""):
-            if letter == "!":
+            if letter in "!*":
                 self.end(topic, ABORT, 99)
+                if letter == "*":
+                    self.batches[topic][-1] = self.batches[topic][-1][:-1] + b"\xff"
             else:
                 self.append(topic, make_event(letter), 99 if letter.isupper() else None)
 

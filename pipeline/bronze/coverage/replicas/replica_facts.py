@@ -16,12 +16,14 @@ from pipeline.bronze.coverage.files.clean_stops import (
     group_into_logs,
     identify_broker,
 )
+from pipeline.bronze.coverage.files.lost_parts import find_cleaned_below, list_gaps
 from pipeline.bronze.coverage.files.missing_pieces import AHEAD, END, MIXED, find_missing_pieces
 from pipeline.bronze.coverage.files.segments import Segment, Unreadable
 from pipeline.bronze.inputs.inventory import LogDir, Plan, Replica
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import PartitionKey
 from pipeline.replay.log_coverage import Coverage
+from pipeline.replay.next_marker import Hole
 from pipeline.wire.altered import ALTERED
 from pipeline.wire.batch import MISSING_LINES, NOT_JUDGED, is_damage, is_read_failure
 from schemas.codes import METADATA_TOPIC, TXN_TOPIC
@@ -44,6 +46,7 @@ class ReplicaFacts(NamedTuple):
         skipped_count: How many offsets the service used for transactions and does not serve.
         has_unread_records: Some of its batches are intact, but hold records that could not be decoded.
         log_dir_name: Its log directory or dump, as reports name it.
+        gaps: See `PartitionCoverage`.
     """
 
     replica_id: int
@@ -76,6 +79,7 @@ class ReplicaFacts(NamedTuple):
     skipped_count: int = 0
     has_unread_records: bool = False
     log_dir_name: str = ""
+    gaps: tuple[Hole, ...] = ()
 
     @classmethod
     def from_row(cls, row: Mapping[str, Any]) -> ReplicaFacts:
@@ -120,10 +124,21 @@ def describe_replicas(
     unread = {row.replica_id for row in unreadable if row.reason in (*NOT_JUDGED, "bad_record")}
     # No rule may take the lines that a text lacks for the work of the cleaner.
     with_holes = {row.replica_id for row in unreadable if row.reason == MISSING_LINES}
+    logs = group_into_logs(whole)
+    places = group_rows(unreadable, lambda row: row.replica_id)
+    cleaned_below = {
+        folder.replica_id: find_cleaned_below(plan.log_dir_by_path[folder.log_dir_path], folder)
+        for folder in plan.replicas
+    }
     return [
         replica._replace(
             has_unread_records=replica.replica_id in unread,
             lacks_segment=replica.lacks_segment or replica.replica_id in with_holes,
+            gaps=list_gaps(
+                logs[replica.replica_id],
+                places.get(replica.replica_id, ()),
+                cleaned_below[replica.replica_id],
+            ),
         )
         for replica in collect_replica_facts(plan, whole, damaged | with_holes)
     ]
