@@ -88,13 +88,14 @@ def nights(spark, tmp_path_factory):
     root = tmp_path_factory.mktemp("unknown-outcomes")
     broker = Broker(random.Random(0), transaction_version=0)
     senders = [write_sends(broker, name) for name in BROKEN]
-    senders += [write_committed(broker), write_cleaned(broker)]
+    senders += [write_cleaned(broker), write_committed(broker)]
     broker.write(root / "whole")
     lose_first_markers(broker, broker.write(root / "broken"))
-    settings = {"applications": [sender.declare(root) for sender in senders]}
+    entries = [sender.declare(root) for sender in senders]
+    # Only the second night declares `committed`, so no earlier run has seen its sends arrive.
     whole, broken = (
-        kta.audit(root / name, output=root / "output", settings=settings, spark=spark)
-        for name in ("whole", "broken")
+        kta.audit(root / name, output=root / "output", settings={"applications": own}, spark=spark)
+        for name, own in (("whole", entries[:-1]), ("broken", entries))
     )
     return SimpleNamespace(root=root, whole=whole, broken=broken)
 
