@@ -39,15 +39,18 @@ def qualify_records(copy: CopyTables, rows: Iterable[Row]) -> list[str]:
 def get_unknown_below(copy: CopyTables, txn: Row) -> int:
     """Returns `unknown_below_offset` of a row of `silver.partition_txn`.
 
-    Release 2.0.0 and earlier did not store it. In their runs, it is the end of the last part that may be lost.
+    Release 2.0.0 and earlier did not store it. In their runs, any unread offset in the transaction counts.
     """
     if txn["unknown_below_offset"] is not None:
         return int(txn["unknown_below_offset"])
-    replica = copy.partitions.get((txn["topic"], txn["partition"]))
+    key = txn["topic"], txn["partition"]
+    replica = copy.partitions.get(key)
     if replica is None or txn["first_offset"] is None:
         return 0
-    start: int = replica["history_start_offset"]
-    if txn["first_offset"] >= start:
-        return 0
-    explained_end = max(copy.first_offsets[replica["replica_id"]], copy.find_cleaned_end(replica))
-    return start if replica["is_damaged"] or start > explained_end else 0
+    if txn["first_offset"] >= replica["history_start_offset"]:
+        return 0  # This needs no bronze table, which the user may have removed.
+    start = max(
+        txn["first_offset"], copy.first_offsets[replica["replica_id"]], copy.get_kept_offset(key)
+    )
+    end: int = txn.get("marker_offset") or txn["last_offset"] + 1
+    return end if count_missing(copy, replica, start, end) else 0

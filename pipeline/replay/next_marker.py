@@ -74,7 +74,7 @@ def find_unknown_below(first_offsets: Longs, ended_at: Longs, gaps: Sequence[Hol
     """
     starts, stops = np.array([(-1, 0), *sorted(gaps)]).T
     last_stops = np.maximum.accumulate(stops)[starts.searchsorted(ended_at) - 1]
-    return np.where(last_stops > first_offsets, np.minimum(last_stops, ended_at), 0)
+    return np.asarray(np.where(last_stops > first_offsets, np.minimum(last_stops, ended_at), 0))
 
 
 def format_next_marker(log: str, marker: str = _MARKER) -> str:
