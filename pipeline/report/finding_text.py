@@ -9,7 +9,7 @@ from rich.console import Console
 from pipeline.gold.registry import mirror
 from pipeline.gold.registry.detectors import get_class
 from pipeline.model.advice import Advice
-from pipeline.model.finding import Finding
+from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.installation import get_launcher
 from pipeline.model.manual import cite_page
 from pipeline.model.text import format_count, plural
@@ -138,7 +138,7 @@ def _print_affected_records(target: Console, finding: Finding, effects: Sequence
         if is_for_python():
             source = f'run.affected_records("{finding.finding_id[:12]}") returns them'
         print_line(target, f"affected records ({source}):", prefix="  ")
-    for line in list_first_ranges(finding):
+    for line in list_first_ranges(finding.ranges, is_proven=finding.certainty == PROVEN):
         print_line(target, line, prefix="    ")
     counted = [row for row in effects if row.ranges and row.status in CURRENT]
     if finding.ranges and counted:

@@ -12,7 +12,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined, Template
 from markupsafe import Markup
 
 from pipeline.gold.affected_ranges import load_ranges
-from pipeline.model.finding import Finding
+from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.installation import LAUNCHER
 from pipeline.model.summary import Summary, describe_loss
 from pipeline.model.text import format_count, sanitise
@@ -101,7 +101,9 @@ def render_page_files(
         ranks={finding.finding_id: rank for rank, finding in enumerate(shown)},
         timelines={finding.finding_id: timeline for finding, timeline in zip(current, timelines)},
         ranges={
-            finding.finding_id: list_first_ranges(finding)
+            finding.finding_id: list_first_ranges(
+                finding.ranges, is_proven=finding.certainty == PROVEN
+            )
             for finding in load_ranges(run_tables.allow_lost(), shown[:MAX_FULL])
         },
         headline=describe_result(summary, problems),

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from pipeline.model.affected_range import AffectedRange, RangeKind
-from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import format_count, format_offsets
 from pipeline.report.words import mention_rest, spell_out
 from schemas.gold import Effect
@@ -51,8 +52,6 @@ def format_range(span: AffectedRange, *, is_proven: bool = True) -> str:
     )
 
 
-def list_first_ranges(finding: Finding) -> list[str]:
-    ranges = finding.ranges
+def list_first_ranges(ranges: Sequence[AffectedRange], *, is_proven: bool = True) -> list[str]:
     rest = mention_rest(len(ranges) - MAX_RANGES, "the table gold.affected_range")
-    is_proven = finding.certainty == PROVEN
     return [*(format_range(span, is_proven=is_proven) for span in ranges[:MAX_RANGES]), *rest]

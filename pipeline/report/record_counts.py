@@ -60,6 +60,8 @@ def _format_effects(findings: Sequence[Finding]) -> str:
         return f"{sum(row.record_count or 0 for row in findings):,} {_name_effect(findings, Effect.LOST)}"
     effects = _list_effects(findings)
     needs_joined_ranges = len(findings) > 1 and effects
+    if not effects and findings[0].is_of(delivery.REMOVED) and findings[0].record_count:
+        effects = [Effect.REMOVED]  # Rows whose input has left Kafka have no ranges.
     if any(row.record_count for row in findings) and not needs_joined_ranges:
         return _format_largest_count(findings, effects, is_part=len(findings) > 1)
     if all(finding.record_count == 0 for finding in findings):

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from rich.console import Console
 
 from pipeline.gold.registry.detectors import get_class
-from pipeline.model.finding import INFO, Finding
+from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.text import sanitise
 from pipeline.report.applications.declaration import print_declaration
 from pipeline.report.applications.deliveries import Delivery
@@ -112,7 +112,8 @@ def _print_findings(
     advice_above = None
     for finding in findings[:MAX_FINDINGS]:
         print_list_entry(target, finding, advice_above=advice_above)
-        print_labelled(target, [("Records", line) for line in list_first_ranges(finding)])
+        ranges = list_first_ranges(finding.ranges, is_proven=finding.certainty == PROVEN)
+        print_labelled(target, [("Records", line) for line in ranges])
         print_labelled(target, describe_growth(finding))
         advice_above = finding.advice
     if others := findings[MAX_FINDINGS:]:
