@@ -49,7 +49,7 @@ from schemas.delivery import DELIVERY_OUTPUT
 from schemas.gold import PROOF, Effect
 from schemas.sends import MISSING_SEND
 
-_RECORDS = "hash_high bigint, hash_low bigint, log string, base_offset bigint, is_unknown boolean"
+_RECORDS = "hash_high bigint, hash_low bigint, hash_written bigint, log string, base_offset bigint, is_unknown boolean"
 _NO_IDS = (
     "no id could be read in the topics, so the result may hold sends that have arrived. If the records need a schema, "
     "give your settings with conf."
@@ -141,8 +141,12 @@ def read_missing_rows(
 def _select_missing(candidates: DataFrame, records: DataFrame) -> DataFrame:
     """A record with an unknown outcome shows neither that its send has arrived, nor that it must be sent again."""
     copy = F.struct("is_unknown", "log", "base_offset")
+    forms = "explode(array_remove(array(hash_low, hash_written), 0L)) AS form"
     best_copies = (
-        records.join(candidates, ID, "left_semi").groupBy(ID).agg(F.min(copy).alias("best_copy"))
+        records.selectExpr("hash_high", forms, "is_unknown", "log", "base_offset")
+        .join(candidates.selectExpr(*ID, forms), ["hash_high", "form"])
+        .groupBy(ID)
+        .agg(F.min(copy).alias("best_copy"))
     )
     unsure = candidates.join(best_copies, ID, "left").where("best_copy.is_unknown IS NOT FALSE")
     missing = keep_rows(unsure.dropDuplicates(ID))
@@ -232,6 +236,7 @@ def _read_ids(
                     {
                         "hash_high": hashes[:, 0],
                         "hash_low": hashes[:, 1],
+                        "hash_written": hashes[:, 2],
                         "log": pa.repeat(f"{topic}-{partition}", len(hashes)),
                         "base_offset": base_offsets,
                         "is_unknown": np.isin(base_offsets, unknown),

@@ -184,7 +184,8 @@ class _Payload:
         place, _, name = part.partition(".")
         if place == "header":
             return dict(self.record.get("headers") or ()).get(name)
-        return pick_field([self.decode(place)], part)[0] if name else self.record.get(place)
+        data = self.record.get(place)
+        return pick_field([self.decode(place)], [data], part)[0] if name else data
 
 
 def _add_column(rows: list[dict[str, object]], name: str, column: Values) -> None:
@@ -196,7 +197,8 @@ def _add_column(rows: list[dict[str, object]], name: str, column: Values) -> Non
 def hash_ids(columns: Sequence[Sequence[object]], identity: str, hash_key: bytes) -> Values:
     """Returns a text for each id, which is the same for a record and a row. It is None if a part is missing."""
     hashes, reasons = hash_columns(columns, identity, hash_key)
-    texts = [None if row in reasons else pair.tobytes().hex() for row, pair in enumerate(hashes)]
+    pairs = enumerate(hashes[:, :2])
+    texts = [None if row in reasons else pair.tobytes().hex() for row, pair in pairs]
     return Values(texts, reasons)
 
 

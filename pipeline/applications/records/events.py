@@ -31,6 +31,7 @@ EVENT = pa.schema(
         "reading": pa.int32(),
         "hash_high": pa.int64(),
         "hash_low": pa.int64(),
+        "hash_written": pa.int64(),
         "weight": pa.int64(),
         "is_tombstone": pa.bool_(),
         "is_aborted": pa.bool_(),
@@ -364,6 +365,7 @@ def _build_events(
         "zone": zones,
         "hash_high": hash_high,
         "hash_low": hashes[:, 1],
+        "hash_written": hashes[:, 2],
         "weight": np.full(
             count, _NEVER_BALANCED if are_tombstones or are_aborted else reading.weight
         ),
@@ -414,6 +416,7 @@ def read_table_events(
         columns |= {
             "hash_high": pc.if_else(rows["remark"].is_null(), hash_high, np.arange(len(rows))),
             "hash_low": rows["hash_low"],
+            "hash_written": rows["hash_written"],
             "remark": rows["remark"],
         }
         yield build_batch(EVENT, columns, len(rows))

@@ -10,6 +10,7 @@ four bytes, or eight, or is in a header.
 from __future__ import annotations
 
 import io
+import json
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
@@ -78,6 +79,23 @@ def decode_json(data: bytes) -> object:
         raise Undecodable(str(error)) from None
     except ValueError as error:
         raise Undecodable(TOO_DEEP if _DEPTH_ERROR.search(str(error)) else NOT_JSON) from None
+
+
+class JsonNumber(float):
+    """A number with a fraction or an exponent. `text` has the characters with which it was written."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+
+
+def decode_json_with_digits(data: bytes) -> object:
+    """Decodes a record again, more slowly, with a `JsonNumber` for each float. Returns None unless it is JSON."""
+    try:
+        return json.loads(
+            data[_FRAME_BYTES:] if data[:1] == b"\0" else data, parse_float=JsonNumber
+        )
+    except ValueError, RecursionError:
+        return None
 
 
 class JsonSchema:

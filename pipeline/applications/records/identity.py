@@ -18,7 +18,12 @@ from zlib import crc32
 
 import numpy as np
 
-from pipeline.applications.records.formats import Decode, Undecodable
+from pipeline.applications.records.formats import (
+    Decode,
+    JsonNumber,
+    Undecodable,
+    decode_json_with_digits,
+)
 from pipeline.applications.records.spellings import format_number, loosen_all
 from pipeline.wire.arrays import Array
 from pipeline.wire.content import DIGEST_BYTES
@@ -27,6 +32,10 @@ from pipeline.wire.record_arrays import RecordArrays, find_header
 
 Reasons = dict[int, str]
 """Why a record has no id, by its row."""
+Written = Mapping[int, bytes]
+"""The characters of one part of the ids, by row, where they may differ from the form that is compared."""
+HASH_COLUMNS = ("hash_high", "hash_low", "hash_written")
+_FRACTIONS = frozenset({float, JsonNumber, Decimal})
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EXACT_FLOATS = 2**53
 _BETWEEN_PARTS = b"\0"
@@ -61,17 +70,26 @@ class Identities:
         self.hashed: dict[str, Values] = {}
 
     def hash(self, identity: str) -> Values:
-        """Returns two 64-bit numbers for each record."""
+        """Returns the `HASH_COLUMNS` of each record. The last is 0 for most ids."""
         if identity not in self.hashed:
             columns = [self._read_part(part) for part in identity.split(",")]
-            self.hashed[identity] = _hash_parts(columns, identity, self.hash_key)
+            written = [self._spell_part(part) for part in identity.split(",")]
+            self.hashed[identity] = _hash_parts(columns, written, identity, self.hash_key)
         return self.hashed[identity]
 
-    def read(self, identity: str) -> Values:
-        """Returns a tuple for each record, with the bytes of each part of its id."""
+    def read(self, identity: str, wanted: tuple[bytes, ...] = ()) -> Values:
+        """Returns a tuple for each record, with the bytes of each part of its id.
+
+        A number has its shortest form, unless it is written with the characters of the `wanted` id.
+        """
         columns = [self._read_part(part) for part in identity.split(",")]
         reasons = {row: why for column in columns for row, why in column.reasons.items()}
-        return Values(list(zip(*(column.values for column in columns))), reasons)
+        ids = list(zip(*(column.values for column in columns)))
+        written = [self._spell_part(part) for part in identity.split(",")]
+        for row in set().union(*written):
+            if _respell(ids[row], written, row) == wanted:
+                ids[row] = wanted
+        return Values(ids, reasons)
 
     def read_ranks(self, part: str) -> Values:
         """Returns a whole number or a time of each record as a 64-bit number."""
@@ -92,6 +110,10 @@ class Identities:
             self._decode_fields(place)
         return _format_values(part, self.fields[part])
 
+    def _spell_part(self, part: str) -> Written:
+        """Call it after `_read_part`."""
+        return _spell_numbers(self.fields[part].values) if part in self.fields else {}
+
     def _decode_fields(self, place: str) -> None:
         payloads, reasons = self._read_bytes(place)
         fields = {part: Values([], reasons) for part in self.parts if part.startswith(f"{place}.")}
@@ -104,7 +126,7 @@ class Identities:
             documents, failures = _convert(Values(piece, nulls), self.decoders[place])
             reasons.update((start + row, why) for row, why in failures.items())
             for part, field in fields.items():
-                field.values.extend(pick_field(documents, part))
+                field.values.extend(pick_field(documents, piece, part))
         self.fields |= fields
 
     def _read_bytes(self, place: str) -> Values:
@@ -124,13 +146,23 @@ def _split_payloads(payloads: list[bytes | None]) -> Iterator[tuple[int, list[by
             yield from ((row, [payload]) for row, payload in enumerate(piece, start))
 
 
-def hash_columns(columns: Sequence[Sequence[object]], identity: str, hash_key: bytes) -> Values:
-    """Hashes a table's values, one column for each part of `identity`, like the same values in records."""
+def hash_columns(
+    columns: Sequence[Sequence[object]],
+    identity: str,
+    hash_key: bytes,
+    written: Sequence[Written] = (),
+) -> Values:
+    """Hashes a table's values, one column for each part of `identity`, like the same values in records.
+
+    Args:
+        written: For each column, the texts of a CSV file that have lost their spaces.
+    """
     parts = [
         _format_values(part, Values(column, {}))
         for part, column in zip(identity.split(","), columns, strict=True)
     ]
-    return _hash_parts(parts, identity, hash_key)
+    numbers = list(map(_spell_numbers, columns))
+    return _hash_parts(parts, written if any(written) else numbers, identity, hash_key)
 
 
 def format_row(values: Sequence[object], identity: str) -> tuple[bytes, ...]:
@@ -146,7 +178,9 @@ def rank_column(column: Sequence[object], part: str) -> Values:
     return _convert(_format_values(part, Values(column, {})), partial(_to_rank, part))
 
 
-def _hash_parts(columns: Sequence[Values], identity: str, hash_key: bytes) -> Values:
+def _hash_parts(
+    columns: Sequence[Values], written: Sequence[Written], identity: str, hash_key: bytes
+) -> Values:
     reasons = {row: why for column in columns for row, why in column.reasons.items()}
     parts = [[part or b"" for part in column.values] for column in columns]
     ids, loose_ids = parts[0], loosen_all(parts[0])
@@ -165,10 +199,36 @@ def _hash_parts(columns: Sequence[Values], identity: str, hash_key: bytes) -> Va
         hasher = copy()
         hasher.update(loose_id)
         digests.append(hasher.digest())
-    hashes = np.frombuffer(bytearray().join(digests), "<i8").reshape(-1, 2)
+    hash_high, loose_low = np.frombuffer(b"".join(digests), "<i8").reshape(-1, 2).T
     # A checksum is enough here, because it only has to tell the few spellings of one loose form apart.
-    hashes[:, 1] ^= np.fromiter(map(crc32, ids), np.int64, len(ids))
-    return Values(hashes, reasons)
+    hash_low = loose_low ^ np.fromiter(map(crc32, ids), np.int64, len(ids))
+    hash_written = np.zeros_like(hash_low)
+    for row in set().union(*written):
+        characters = _BETWEEN_PARTS.join(_respell([part[row] for part in parts], written, row))
+        if characters != ids[row]:
+            hash_written[row] = loose_low[row] ^ crc32(characters)
+    return Values(np.column_stack([hash_high, hash_low, hash_written]), reasons)
+
+
+def spell_number(number: float | Decimal) -> str:
+    """Returns the characters with which a record or a table shows a number."""
+    if isinstance(number, JsonNumber):
+        return number.text
+    return f"{number:f}" if isinstance(number, Decimal) else repr(number)
+
+
+def _spell_numbers(values: Sequence[Any]) -> Written:
+    if _FRACTIONS.isdisjoint(map(type, values)):
+        return {}
+    return {
+        row: spell_number(value).encode()
+        for row, value in enumerate(values)
+        if type(value) in _FRACTIONS
+    }
+
+
+def _respell(parts: Sequence[bytes], written: Sequence[Written], row: int) -> tuple[bytes, ...]:
+    return tuple(own.get(row, part) for own, part in zip(written, parts, strict=True))
 
 
 def _convert(column: Values, function: Callable[[Any], object]) -> Values:
@@ -196,7 +256,18 @@ def _read_header(name: bytes, headers: bytes) -> bytes:
     return value
 
 
-def pick_field(values: list[Any], part: str) -> list[Any]:
+def pick_field(documents: list[Any], payloads: Sequence[Any], part: str) -> list[Any]:
+    """Takes decoded records and their bytes. A float of JSON keeps its characters."""
+    values = _follow_path(documents, part)
+    if float in map(type, values):
+        for row, value in enumerate(values):
+            if type(value) is float:
+                (number,) = _follow_path([decode_json_with_digits(payloads[row])], part)
+                values[row] = number if number == value else value
+    return values
+
+
+def _follow_path(values: list[Any], part: str) -> list[Any]:
     for name in part.split(".")[1:]:
         values = [
             value.get(name) if type(value) is dict else _get_member(value, name) for value in values

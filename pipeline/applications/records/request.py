@@ -45,7 +45,7 @@ class Request(NamedTuple):
 
     Attributes:
         bounds: The least and the most outputs for one input record. None: no limit.
-        row_hashes: `hash_high`, `hash_low` and `remark` of a table's rows.
+        row_hashes: `hash_high`, `hash_low`, `hash_written` and `remark` of a table's rows.
         offset_blocks: The offsets that a table holds.
         needs: The `topic`, `partition`, `offset` and `need` of the readable input, unless all of it needs an output.
             If offsets are compared, a record that it leaves out is unchecked.

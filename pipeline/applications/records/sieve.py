@@ -1,7 +1,8 @@
 """Drops the ids that occur exactly as their rule expects, before the window functions see them.
 
-In a healthy topic these are nearly all. The sieve changes no result: the plan would give the same without it.
-It keeps all ids that are alike but not equal, because one of them may explain why another is missing.
+In a healthy topic these are nearly all. Dropping them changes no result.
+The sieve keeps all ids that are alike but not equal, because one of them may explain why another is missing.
+All spellings of an id meet here first, so here a number also takes the id of a text with its characters.
 """
 
 from __future__ import annotations
@@ -16,13 +17,16 @@ from pyspark.sql.pandas.types import from_arrow_schema
 from pipeline.applications.records.events import BALANCED, EVENT, SOURCE, TARGET, Zone
 from pipeline.applications.records.fates import RecordFault
 from pipeline.applications.records.parcels import Batches, take_batches, unpack_parcels
-from pipeline.applications.records.spellings import find_mixed
+from pipeline.applications.records.spellings import adopt_ids, find_mixed
 from pipeline.bronze.ingest.shares import send_to_shares
 from pipeline.wire.arrays import Array
 
 EVENTS_PER_TASK = 500_000
 MAX_HELD_EVENTS = 3 * EVENTS_PER_TASK
-"""Only a very frequent id gives a task more. Then all its rows go on to Spark, which can spill them."""
+"""Only a very frequent id gives a task more. Then all its rows go on to Spark, which can spill them.
+
+There a number such as `1.10` is only alike the text with its characters.
+"""
 
 
 def sift_events(parcels: DataFrame, task_count: int, *, keeps_first: bool) -> DataFrame:
@@ -43,6 +47,7 @@ def drop_balanced(events: Batches, keeps_first: bool = False) -> Batches:
     if not 0 < len(rows) < MAX_HELD_EVENTS:
         yield from chain(held, events)
         return
+    rows = adopt_ids(rows, rows)
     _, ids = np.unique(rows["hash_high"].fill_null(0).to_numpy(), return_inverse=True)
     weights = np.bincount(ids, rows["weight"].to_numpy())
     weights[ids[rows["remark"].is_valid().to_numpy()]] = 0

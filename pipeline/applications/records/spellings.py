@@ -1,6 +1,10 @@
 """Says which ids are alike: they differ only in letter case, in spaces around them, or in the form of a number or UUID.
 
 `hash_high` is made of an id's loose form, so ids that are alike meet in one task. `hash_low` tells them apart.
+
+No single hash can say which ids are equal: the number `1.10` equals the number `1.1` and the text `"1.10"`, but that
+text does not equal `"1.1"`. So `hash_low` of a number is made of its value. If the number is written otherwise,
+`hash_written` is made of these characters. Where the ids meet, `adopt_ids` makes those with equal characters one.
 """
 
 import re
@@ -52,6 +56,33 @@ def loosen_all(parts: Sequence[bytes]) -> list[bytes]:
     for row in pc.indices_nonzero(is_unusual).to_pylist():
         loose[row] = loosen(parts[row])
     return loose
+
+
+def adopt_ids(rows: pa.Table, partners: pa.Table) -> pa.Table:
+    """Gives each row the `hash_low` of a partner that has its characters, in either of the partner's forms."""
+    if not any(_get_hashes(side, "hash_written").any() for side in (rows, partners)):
+        return rows
+    # A text keeps its id and a number follows it, so that two texts never become one id.
+    partners = partners.select(["hash_high", "hash_low", "hash_written"])
+    partners = partners.take(np.argsort(_get_hashes(partners, "hash_written") != 0, kind="stable"))
+    forms = np.concatenate([_hash_characters(partners), _hash_values(partners)])
+    places = pc.index_in(pa.array(_hash_characters(rows)), pa.array(forms))
+    adopted = pa.chunked_array(partners["hash_low"].chunks * 2, pa.int64()).take(places)
+    hash_low = pc.if_else(rows["hash_low"].is_valid(), pc.coalesce(adopted, rows["hash_low"]), None)
+    return rows.set_column(rows.schema.get_field_index("hash_low"), "hash_low", hash_low)
+
+
+def _get_hashes(rows: pa.Table, name: str) -> Array:
+    return np.asarray(rows[name].fill_null(0))
+
+
+def _hash_values(rows: pa.Table) -> Array:
+    return np.asarray(_get_hashes(rows, "hash_high") ^ _get_hashes(rows, "hash_low"))
+
+
+def _hash_characters(rows: pa.Table) -> Array:
+    written = _get_hashes(rows, "hash_written")
+    return np.where(written == 0, _hash_values(rows), _get_hashes(rows, "hash_high") ^ written)
 
 
 def find_mixed(groups: Array, hash_low: Array) -> Array:

@@ -67,6 +67,14 @@ def read_ids(cells: pa.Array) -> pa.Array:
     return _drop_null_words(cells)
 
 
+def restore_spaces(ids: pa.Array, cells: pa.Array) -> pa.Array:
+    """Takes the result of `read_ids`, and the cells from which `read_texts` has taken the spaces."""
+    if not _is_text(cells):
+        return ids
+    cells = _drop_where(cells.cast(pa.string()), ids.is_null())
+    return ids if cells.equals(ids) else cells
+
+
 def read_outcomes(cells: pa.Array) -> pa.Array:
     outcomes = pc.ascii_lower(cells.cast(pa.string()))
     is_known = pc.is_in(outcomes, pa.array(_OUTCOMES))

@@ -67,11 +67,13 @@ class SendsFile(NamedTuple):
 
     Attributes:
         rows: The declared columns under their declared names, and `LINE`. Times are milliseconds since 1970.
+        with_spaces: The ids as the file has them. In CSV, spaces may only align the columns, so `rows` lacks them.
         has_time_zone: Each time says its zone. Otherwise some were read as if they were in UTC.
         unfinished_line: The last row of a CSV file that has no line end, so that its last value may be cut.
     """
 
     rows: pa.Table
+    with_spaces: pa.Table
     has_time_zone: bool
     unfinished_line: int | None = None
 
@@ -84,24 +86,27 @@ def read_sends_file(
     is_verifiable_producer: bool,
     number_columns: Sequence[str] = (),
     outcome_column: str | None = None,
+    topic_column: str | None = None,
 ) -> SendsFile:
     """Reads CSV, JSON lines or Parquet, by the ending of the path. Raises `UnreadableSends`.
 
     Args:
-        columns: Those with ids and topics. Text loses the spaces around it, and an empty one is null.
+        columns: Those with ids. A text of only spaces is null.
         is_verifiable_producer: The file is the output of `kafka-verifiable-producer.sh`. Its columns are then
             `value`, `topic`, `partition`, `offset`, `time` and `outcome`, whatever the other arguments say.
         number_columns: Those with partitions and offsets. A negative number becomes null.
         outcome_column: The one that says `acknowledged`, `failed` or `unknown`.
     """
     if is_verifiable_producer:
-        columns, number_columns = ("value", "topic"), ("partition", "offset")
-        time_column, outcome_column = "time", "outcome"
-    if time_column in columns:
+        columns, number_columns = ("value",), ("partition", "offset")
+        time_column, outcome_column, topic_column = "time", "outcome", "topic"
+    if time_column and time_column in (*columns, topic_column):
         raise UnreadableSends(
             path, f"cannot give both an id and the time in its column {time_column}. Use query"
         )
     converters: dict[str, _Convert] = dict.fromkeys(columns, file_values.read_ids)
+    if topic_column:
+        converters[topic_column] = file_values.read_ids
     converters |= dict.fromkeys(number_columns, file_values.read_numbers)
     if outcome_column:
         converters[outcome_column] = file_values.read_outcomes
@@ -112,16 +117,19 @@ def read_sends_file(
         is_csv = not is_verifiable_producer and _READERS[_get_ending(file)] is _CSV
         # The producer may still be writing. So the end is looked at before and after the rows.
         was_unfinished = is_csv and file.may_be_half_written()
-        parts = [_convert_piece(piece, converters, time_column) for piece in pieces]
+        parts = [_convert_piece(piece, converters, columns, time_column) for piece in pieces]
         is_unfinished = was_unfinished or (is_csv and file.may_be_half_written())
     if not parts:
         nothing = Piece(
             dict.fromkeys(names, pa.array([], pa.string())), pa.array([], pa.int64()).to_numpy()
         )
-        parts = [_convert_piece(nothing, converters, time_column)]
+        parts = [_convert_piece(nothing, converters, columns, time_column)]
     rows = pa.concat_tables(part.rows for part in parts)
+    with_spaces = pa.concat_tables(part.with_spaces for part in parts)
+    for name in () if is_csv else columns:
+        rows = rows.set_column(rows.schema.get_field_index(name), name, with_spaces[name])
     unfinished_line = pc.max(rows[LINE]).as_py() if is_unfinished else None
-    return SendsFile(rows, all(part.has_time_zone for part in parts), unfinished_line)
+    return SendsFile(rows, with_spaces, all(part.has_time_zone for part in parts), unfinished_line)
 
 
 def read_other_columns(path: str, declared: Sequence[str], lines: Sequence[int]) -> pa.Table | None:
@@ -168,7 +176,10 @@ def _read_pieces(file: File, names: Sequence[str], is_verifiable_producer: bool)
 
 
 def _convert_piece(
-    piece: Piece, converters: Mapping[str, _Convert], time_column: str | None
+    piece: Piece,
+    converters: Mapping[str, _Convert],
+    id_columns: Sequence[str],
+    time_column: str | None,
 ) -> SendsFile:
     cells = {name: file_values.read_texts(column) for name, column in piece.cells.items()}
     has_value = reduce(pc.or_, map(pc.is_valid, cells.values()))
@@ -184,7 +195,9 @@ def _convert_piece(
             raise file_formats.explain_value(error, name, lines) from None
         except pa.ArrowNotImplementedError:
             raise FileProblem(f"has the type {column.type} in its column {name}") from None
-    return SendsFile(pa.table({**cells, LINE: lines}), has_time_zone)
+    untrimmed = file_formats.keep_rows_of_piece(piece, has_value).cells
+    ids = {name: file_values.restore_spaces(cells[name], untrimmed[name]) for name in id_columns}
+    return SendsFile(pa.table({**cells, LINE: lines}), pa.table(ids), has_time_zone)
 
 
 def _explain_failure(path: str, error: Exception) -> str:

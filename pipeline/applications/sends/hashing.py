@@ -8,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.applications.records.identity import hash_columns
+from pipeline.applications.records.identity import HASH_COLUMNS, Written, hash_columns
 from pipeline.applications.records.parcels import Batches, unpack_parcels
 from pipeline.applications.sends.file_values import ACKNOWLEDGED
 from pipeline.settings.applications import DeclaredApplication
@@ -17,6 +17,7 @@ SEND = pa.schema(
     {
         "hash_high": pa.int64(),
         "hash_low": pa.int64(),
+        "hash_written": pa.int64(),
         "sent_ms": pa.int64(),
         "topic": pa.string(),
         "partition": pa.int32(),
@@ -29,6 +30,8 @@ SEND = pa.schema(
 """The hashes are null if a row has no id. `is_of_output` is false if it names another topic than the declared ones."""
 KEPT_COLUMNS = ("row", "event_id")
 """The user's own row and id, which only the tools for a repair ask for."""
+WITH_SPACES = "_with_spaces"
+"""After the name of a column of ids, it names the cells of a CSV file before they were trimmed."""
 _MAX_PARTITION = 2**31 - 1
 
 
@@ -67,12 +70,12 @@ class SendHasher(NamedTuple):
 
     def _hash_ids(self, batch: pa.RecordBatch) -> dict[str, pa.Array]:
         ids = [batch[name].to_pylist() for name in self.id_columns]
-        hashes, reasons = hash_columns(ids, self.identity, self.hash_key)
+        written = [_find_spaces(batch, name) for name in self.id_columns]
+        hashes, reasons = hash_columns(ids, self.identity, self.hash_key, written)
         lacks_id = np.zeros(len(batch), np.bool_)
         lacks_id[list(reasons)] = True
         return {
-            "hash_high": pa.array(hashes[:, 0], mask=lacks_id),
-            "hash_low": pa.array(hashes[:, 1], mask=lacks_id),
+            name: pa.array(hashes[:, at], mask=lacks_id) for at, name in enumerate(HASH_COLUMNS)
         }
 
     def _complete(self, batch: pa.RecordBatch) -> dict[str, pa.Array]:
@@ -96,6 +99,14 @@ class SendHasher(NamedTuple):
             "line": _get_column(batch, "line", pa.int64()),
             "is_of_output": pc.is_in(topic, pa.array([None, *self.topics], pa.string())),
         }
+
+
+def _find_spaces(batch: pa.RecordBatch, name: str) -> Written:
+    if name + WITH_SPACES not in batch.schema.names:
+        return {}
+    cells = batch[name + WITH_SPACES]
+    rows = pc.indices_nonzero(pc.not_equal(cells, batch[name]))
+    return dict(zip(rows.to_pylist(), cells.take(rows).cast(pa.binary()).to_pylist(), strict=True))
 
 
 def _get_column(

@@ -2,7 +2,8 @@
 
 These are the sends that arrived once, at the offset that they were told if any, and the single records of no send.
 It keeps all ids that are alike but not equal, because one of them may explain why another is missing.
-The sieve changes no result. Tests: `tests/applications/sends/test_send_sieve.py`.
+A record takes the id of a send with its characters. A send keeps its id, by which later steps look it up.
+Dropping ids changes no result. Tests: `tests/applications/sends/test_send_sieve.py`.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from pyspark.sql.pandas.types import from_arrow_schema
 from pipeline.applications.records.events import EVENT
 from pipeline.applications.records.parcels import Batches, take_batches, unpack_parcels
 from pipeline.applications.records.sieve import MAX_HELD_EVENTS
-from pipeline.applications.records.spellings import find_mixed
+from pipeline.applications.records.spellings import adopt_ids, find_mixed
 from pipeline.applications.sends.file_values import ACKNOWLEDGED
 from pipeline.applications.sends.hashing import SEND
 from pipeline.bronze.ingest.shares import send_to_shares
@@ -53,6 +54,7 @@ def drop_plain_ids(events: Batches) -> Batches:
         pa.Table.from_batches([rows for rows in held if rows.schema == schema], schema)
         for schema in (SEND, RECORD)
     )
+    records = adopt_ids(records, sends)
     hash_high, hash_low = (
         np.concatenate([side[name].fill_null(0) for side in (sends, records)])
         for name in ("hash_high", "hash_low")

@@ -20,7 +20,7 @@ from pipeline.applications.delivery.lake import tables
 from pipeline.applications.delivery.obstacles import NotComparable
 from pipeline.applications.records.parcels import Batches, make_parcel, pack_events, unpack_rows
 from pipeline.applications.sends.files import LINE, UnreadableSends, read_sends_file
-from pipeline.applications.sends.hashing import KEPT_COLUMNS, SEND, SendHasher
+from pipeline.applications.sends.hashing import KEPT_COLUMNS, SEND, WITH_SPACES, SendHasher
 from pipeline.applications.sends.table_times import read_times
 from pipeline.model.text import sanitise
 from pipeline.settings.applications import DeclaredApplication
@@ -97,11 +97,12 @@ def _open_file(spark: SparkSession, source: SendSource, id_columns: Sequence[str
     try:
         content = read_sends_file(
             file.target,
-            columns=[*id_columns, *filter(None, [source.topic])],
+            columns=id_columns,
             time_column=source.time,
             is_verifiable_producer=source.format is not None,
             number_columns=list(filter(None, [source.partition, source.offset])),
             outcome_column=source.outcome,
+            topic_column=source.topic,
         )
     except UnreadableSends as error:
         problem = error.problem_without_columns if file.is_private else error.problem
@@ -113,6 +114,9 @@ def _open_file(spark: SparkSession, source: SendSource, id_columns: Sequence[str
         "line": LINE,
     }
     table = pa.table({column: content.rows[name] for column, name in names.items()})
+    for number, name in enumerate(id_columns):
+        if not content.with_spaces[name].equals(content.rows[name]):
+            table = table.append_column(f"id{number}{WITH_SPACES}", content.with_spaces[name])
     table = table.cast(convert_schema(from_arrow_schema(table.schema)))
     is_large = len(table) > _ROWS_AT_ONCE
     parcels = _send_in_pieces(spark, table) if is_large else _send_parcels(spark, table)

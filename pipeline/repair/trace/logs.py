@@ -145,7 +145,7 @@ def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
         undecoded_count = int(batches.records_count[is_new & ~batches.is_control].clip(0).sum())
         for records, ids in _read_ids(log, chunk, is_new):
             undecoded_count -= len(records.batch)
-            columns = {identity: ids.read(identity) for identity in log.identities}
+            columns = {identity: ids.read(identity, wanted) for identity in log.identities}
             reasons = {
                 row: reason
                 for column in columns.values()

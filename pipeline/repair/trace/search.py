@@ -198,8 +198,11 @@ def _has_id(identity: str, wanted: EventKey, hash_key: bytes) -> Column:
     """Compares hashes, so that a column equals an id exactly where it does for the audit."""
     if len(wanted) != len(identity.split(",")):
         return F.lit(False)
-    ((high, low),) = hash_columns([[part] for part in wanted], identity, hash_key).values.tolist()
-    return (F.col("hash_high") == F.lit(high)) & (F.col("hash_low") == F.lit(low))
+    ((high, low, _),) = hash_columns(
+        [[part] for part in wanted], identity, hash_key
+    ).values.tolist()
+    has_form = F.lit(low).isin(F.col("hash_low"), F.col("hash_written"))
+    return (F.col("hash_high") == F.lit(high)) & has_form
 
 
 def _search_sends(spark: SparkSession, entry: DeclaredApplication, wanted: EventKey) -> SourceRows:

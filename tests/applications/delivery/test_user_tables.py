@@ -124,7 +124,7 @@ def test_a_wrong_table_is_named(spark, tmp_path):
 def test_columns_have_the_hashes_of_the_same_texts_in_a_record(spark, view):
     by, key = EventId("key,value.id", "note,id"), bytes(32)
     rows = hash_rows([open_table(spark, TableOutput(table=view), by)], key).collect()
-    assert list(rows[0][:2]) == hash_columns([[b"secret"], ["5"]], by.input, key)[0][0].tolist()
+    assert list(rows[0][:3]) == hash_columns([[b"secret"], ["5"]], by.input, key)[0][0].tolist()
     assert [number for number, row in enumerate(rows) if row.remark] == [2, 6]
 
 

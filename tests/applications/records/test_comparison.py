@@ -194,7 +194,9 @@ def write_logs(folder):
 
 def hash_rows(spark, ids):
     rows = [(*halves, None) for halves in hash_columns([list(ids)], "id", HASH_KEY).values.tolist()]
-    return make_local_frame(spark, rows, "hash_high bigint, hash_low bigint, remark string")
+    return make_local_frame(
+        spark, rows, "hash_high bigint, hash_low bigint, hash_written bigint, remark string"
+    )
 
 
 def make_request(run, number, *, started_by=0, unread=0, ids=None, offsets=None, **options):

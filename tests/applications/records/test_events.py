@@ -134,6 +134,8 @@ CASES = [
     (f"ordered: topic: back, {ID}", "passed", {}),
     ("ordered: topic: swapped, by: header.id", "failed", {"reordered": 1}),
     ("ordered: topic: all, by: key", "unknown", "all-0@0"),
+    (f"same_keys: from: floats, to: float-texts, {ID}", "passed", {}),
+    (f"same_keys: from: floats, to: firsts, {ID}", "passed", {}),
     ("unique: topic: cased", "passed", {}),
     (f"same_order: from: cased, to: recased, {ID}", "passed", {}),
     (f"ordered: topic: recased, {ID}", "passed", {}),
@@ -168,6 +170,8 @@ def write_logs(folder):
     for topic, records in {
         "avro": make_events(TOPICS["all"], lambda number: frame(1, encode_avro(str(number)))),
         "proto": make_events("a1 a2 a3 b4", lambda number: encode_proto(str(number))),
+        "floats": make_events("a1 b4", lambda number: b'{"id": %d.0}' % number),
+        "float-texts": make_events("a1 b4", lambda number: b'{"id": "%d.0"}' % number),
         "poisoned": [*make_events("a1"), Rec(b"b", b"{"), Rec(b"b", b"{}")],
     }.items():
         broker.segment(topic, 0, [batch(0, records, codec=builders.GZIP)])

@@ -82,7 +82,7 @@ def read_ids(values, by="value.order.id", key=b"7", **entry):
     (records,) = locate_records([(0, batch(0, [Rec(key, value) for value in values]))])
     ids = Identities(records, {"value": decode}, b"secret")
     hashes, reasons = ids.hash(by)
-    is_equal = (hashes == ids.hash("key").values).all(axis=1).tolist()
+    is_equal = (hashes == ids.hash("key").values)[:, :2].all(axis=1).tolist()
     return [reasons.get(row, answer) for row, answer in enumerate(is_equal)]
 
 

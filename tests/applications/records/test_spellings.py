@@ -10,8 +10,11 @@ from hypothesis import strategies as st
 
 from pipeline.applications.records import sieve
 from pipeline.applications.records.events import BALANCED, EVENT, SOURCE, TARGET
-from pipeline.applications.records.identity import hash_columns
-from pipeline.applications.records.spellings import loosen, loosen_all
+from pipeline.applications.records.formats import decode_json
+from pipeline.applications.records.identity import HASH_COLUMNS, Identities, hash_columns
+from pipeline.applications.records.spellings import adopt_ids, loosen, loosen_all
+from pipeline.wire.record_arrays import locate_records
+from tests.support.builders import Rec, batch
 
 EVENT_ID = "0a1b2c3d-0000-4000-8000-00000000abcd"
 
@@ -26,7 +29,7 @@ def hash_id(value):
 
 
 def compare(first, second):
-    (high, low), (other_high, other_low) = hash_id(first), hash_id(second)
+    (high, low, _), (other_high, other_low, _) = hash_id(first), hash_id(second)
     if high != other_high:
         return "different"
     return "equal" if low == other_low else "alike"
@@ -65,6 +68,47 @@ def compare(first, second):
 )
 def test_two_ids(first, second, result):
     assert compare(first, second) == result
+
+
+def read_json(*ids):
+    (records,) = locate_records([(0, batch(0, [Rec(b'{"a": %s}' % own.encode()) for own in ids]))])
+    return Identities(records, {"key": decode_json}, b"k")
+
+
+def group_ids(tokens, cells):
+    """Takes ids as JSON and as cells of a table. Returns for each the position of the first that equals it."""
+    hashes = read_json(*tokens).hash("key.a").values.tolist() if tokens else []
+    hashes += map(hash_id, cells)
+    rows = pa.Table.from_pylist([dict(zip(HASH_COLUMNS, row, strict=True)) for row in hashes])
+    ids = adopt_ids(rows, rows).drop_columns("hash_written").to_pylist()
+    return list(map(ids.index, ids))
+
+
+@pytest.mark.parametrize(
+    ("tokens", "cells", "groups"),
+    [
+        (["10.0"], ["10.0"], [0, 0]),
+        (["10.0"], ["10"], [0, 0]),
+        (["10.0"], [10, Decimal("10.00")], [0, 0, 0]),
+        (["10.50"], ["10.50"], [0, 0]),
+        (["10.50"], [10.5], [0, 0]),
+        (["1.0E7"], ["1.0E7"], [0, 0]),
+        (["1234567890.123456789"], [Decimal("1234567890.123456789")], [0, 0]),
+        (['"1000.10"'], [Decimal("1000.10")], [0, 0]),
+        (['"1.10"', '"1.1"'], ["1.1", "1.10"], [0, 1, 1, 0]),
+        (["1.10", "1.1"], ["1.1", "1.10"], [0, 1, 1, 0]),
+        (["10.0"], ["10.00"], [0, 1]),
+        ([], [("aB", 1.0), ("Ab", 1.0), ("aB", "1.0")], [0, 1, 0]),
+        ([], [("1.0", Decimal("2.50")), (1.0, "2.50")], [0, 0]),
+    ],
+)
+def test_equal_characters_and_equal_numbers_are_one_id(tokens, cells, groups):
+    assert group_ids(tokens, cells) == groups
+
+
+@pytest.mark.parametrize("wanted", [b"10.50", b"10.5"])
+def test_a_number_is_found_by_its_characters_and_by_its_shortest_form(wanted):
+    assert read_json("10.50", "7.0").read("key.a", (wanted,)).values == [(wanted,), (b"7",)]
 
 
 @settings(derandomize=True, deadline=None, database=None, max_examples=300)

@@ -106,6 +106,15 @@ def test_a_nested_id_keeps_its_digits(read, other_id):
     assert file.rows["order.id"].to_pylist() == [str(2**62 + 1), "8"]
 
 
+def test_only_in_csv_an_id_loses_its_spaces(read):
+    file = read("id,n\n a ,1\n ,2\nb,3\n", **ONLY_IDS)
+    assert file.rows["id"].to_pylist() == ["a", "b"]
+    assert file.with_spaces["id"].to_pylist() == [" a ", "b"]
+    rows = [{"id": " a ", "topic": " t "}, {"id": " ", "topic": "t"}]
+    file = read(write_json(rows), "sent.jsonl", topic_column="topic", **ONLY_IDS)
+    assert list_sends(file) == [{"id": " a ", "topic": "t"}, {"id": None, "topic": "t"}]
+
+
 def test_a_count_below_a_single_column_is_no_send(read):
     assert list_sends(read("id\na\n(1 row)\n", **ONLY_IDS)) == [{"id": "a"}]
 

@@ -23,7 +23,7 @@ from pipeline.applications.records.column_names import (
     describe_columns,
     find_columns,
 )
-from pipeline.applications.records.identity import hash_columns
+from pipeline.applications.records.identity import HASH_COLUMNS, hash_columns
 from pipeline.applications.records.offsets import measure_partitions, reduce_to_blocks
 from pipeline.model.address import explain_missing_connector
 from pipeline.model.errors import ConfigError
@@ -52,7 +52,7 @@ _CSV_HINT = (
 )
 _BLANKS = " \t\r\n\xa0"
 """Kafka allows none of them in the name of a topic, but a CSV file or a column of fixed width can add them."""
-_HASHES = "hash_high bigint, hash_low bigint, remark string"
+_HASHES = "hash_high bigint, hash_low bigint, hash_written bigint, remark string"
 
 
 class WrongTable(ConfigError):
@@ -459,6 +459,4 @@ def _hash_batches(
         columns = [column.to_pylist() for column in batch.columns]
         hashes, reasons = hash_columns(columns, identity, hash_key)
         remarks = pa.array(map(reasons.get, range(len(batch))), pa.string())
-        yield pa.record_batch(
-            {"hash_high": hashes[:, 0], "hash_low": hashes[:, 1], "remark": remarks}
-        )
+        yield pa.record_batch([*hashes.T, remarks], names=[*HASH_COLUMNS, "remark"])
