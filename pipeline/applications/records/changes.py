@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from decimal import Decimal
 from enum import StrEnum
 from hashlib import blake2b
 from typing import Any, NamedTuple
@@ -18,7 +19,13 @@ import pyarrow as pa
 
 from pipeline.applications.records.events import choose_decoder
 from pipeline.applications.records.formats import Decode, Decoder, Undecodable, decode_json
-from pipeline.applications.records.identity import Values, hash_columns, pick_field, rank_column
+from pipeline.applications.records.identity import (
+    Values,
+    hash_columns,
+    pick_field,
+    rank_column,
+    spell_number,
+)
 from pipeline.wire.content import DIGEST_BYTES
 
 VERSION = pa.list_(pa.int64())
@@ -55,6 +62,7 @@ _FLAT_FIELDS = {
 _OF_CONNECTOR = ("sequence", "version")
 """These fields of `source` can differ after a restart: the last commit that the connector has seen, and its release."""
 _BINLOG_FILE = re.compile(r"[^:]+\.([0-9]{6,})")
+_FRACTION = re.compile(rb"-?(0|[1-9][0-9]*)\.[0-9]+")
 _FLAT_SEND_TIMES = {"__ts_ms", "__ts_us", "__ts_ns"}
 
 
@@ -69,6 +77,14 @@ class ChangeKind(StrEnum):
 
 
 _OPERATIONS = {"r": ChangeKind.SNAPSHOT, "d": ChangeKind.DELETE, "t": ChangeKind.TRUNCATE}
+
+
+class KeyForm(StrEnum):
+    """How a column of a table holds a part of its key. That decides whether `1.10` is a text or a number."""
+
+    TEXT = "text"
+    FRACTION = "fraction"
+    OTHER = "other"
 
 
 class Change(NamedTuple):
@@ -87,13 +103,17 @@ class Change(NamedTuple):
 
 
 class ChangeReader(NamedTuple):
-    """`by` and `version` are parts of a record, or empty. A topic without a format gets that of `input_topic`."""
+    """`by` and `version` are parts of a record, or empty. A topic without a format gets that of `input_topic`.
+
+    If the ids are joined with those of a table, `key_forms` has one entry for each part of `by`.
+    """
 
     by: str
     version: str
     decoders: Sequence[Decoder]
     hash_key: bytes
     input_topic: str | None = None
+    key_forms: Sequence[KeyForm] = ()
 
     @property
     def needs_headers(self) -> bool:
@@ -122,6 +142,8 @@ class ChangeReader(NamedTuple):
             _add_column(rows, "change_version", versions)
         if self.by:
             columns = [fields[part] for part in self.by.split(",")]
+            for at, form in enumerate(self.key_forms):
+                columns[at] = [_convert_key(value, form) for value in columns[at]]
             _add_column(rows, "change_id", hash_ids(columns, self.by, self.hash_key))
         return pa.RecordBatch.from_pylist(rows, CHANGE)
 
@@ -186,6 +208,16 @@ class _Payload:
             return dict(self.record.get("headers") or ()).get(name)
         data = self.record.get(place)
         return pick_field([self.decode(place)], [data], part)[0] if name else data
+
+
+def _convert_key(value: object, form: KeyForm) -> object:
+    """Returns a part of a record's id as the table would hold it. Keys are joined by one hash, without a sieve."""
+    if form is KeyForm.TEXT and isinstance(value, float | Decimal):
+        return spell_number(value)
+    text = value.encode() if isinstance(value, str) else value
+    if form is KeyForm.FRACTION and isinstance(text, bytes) and _FRACTION.fullmatch(text):
+        return Decimal(text.decode())
+    return value
 
 
 def _add_column(rows: list[dict[str, object]], name: str, column: Values) -> None:

@@ -8,6 +8,7 @@ import pytest
 from pipeline.applications.records.changes import (
     ChangeKind,
     ChangeReader,
+    KeyForm,
     classify_change,
     hash_ids,
     rank_versions,
@@ -56,6 +57,22 @@ def test_the_fields_of_a_flattened_change_can_be_headers():
     (row,) = ChangeReader("", "header.__lsn", (), b"key").read([record]).to_pylist()
     assert (row["change_kind"], row["change_version"]) == (ChangeKind.SNAPSHOT, [7])
     assert row["change_has_source"]
+
+
+@pytest.mark.parametrize(
+    ("token", "cell", "form", "is_equal"),
+    [
+        (b'"1000.10"', Decimal("1000.10"), KeyForm.FRACTION, True),
+        (b"1000.1", Decimal("1000.10"), KeyForm.FRACTION, True),
+        (b"10.50", "10.50", KeyForm.TEXT, True),
+        (b"10.0", 10, KeyForm.OTHER, True),
+        (b'"1.10"', "1.1", KeyForm.TEXT, False),
+    ],
+)
+def test_a_key_is_compared_as_its_table_holds_it(token, cell, form, is_equal):
+    reader = ChangeReader("key.id", "", (), b"key", key_forms=[form])
+    (row,) = reader.read([{"topic": "t", "key": b'{"id": %s}' % token}]).to_pylist()
+    assert ([row["change_id"]] == hash_ids([[cell]], reader.by, b"key").values) == is_equal
 
 
 def test_a_record_and_a_row_give_the_same_id_and_version():

@@ -24,14 +24,14 @@ class NumberSender(Sender):
         return self.broker.append(self.partition, list(map(encode_number, ids)))
 
 
-def copy_to_table(spark, broker, name, tokens, cells, column_type):
+def copy_to_table(spark, broker, name, tokens, cells, column_type, **settings):
     partition = name, 0
     Producer(broker, name).transact({partition: list(map(encode_number, tokens))})
     broker.commit(name, {partition: broker.get_end(partition)})
     rows = spark.createDataFrame([(cell,) for cell in cells], "id string")
     table = rows.selectExpr(f"CAST(id AS {column_type}) AS id")
     entry = {"group": name, "outputs": {"table": table}, "by": "value.id", "outputs_per_input": 1}
-    return SimpleNamespace(declare=lambda root: entry)
+    return SimpleNamespace(declare=lambda root: entry | settings)
 
 
 @pytest.fixture(scope="module")
@@ -39,19 +39,23 @@ def shop(spark, tmp_path_factory):
     broker, root = Broker(random.Random(1)), tmp_path_factory.mktemp("characters")
     prices = ("1000.25", "1000.10", "1000.00", "1000.75")
     late = NumberSender(broker, "late", OUTBOX).send("1.5").drop("2.0", "3.0").send("4.5")
+    texts = [f'"{price}"' for price in prices]
     declared = [
         NumberSender(broker, "amounts", OUTBOX).send(*AMOUNTS),
         Sender(broker, "spaces", OUTBOX).send("a", "b ", " c", "d"),
         Sender(broker, "versions", OUTBOX).send("1.1", "1.10", "aB", "Ab"),
         late,
-        copy_to_table(spark, broker, "prices", map('"{}"'.format, prices), prices, "decimal(12,2)"),
+        copy_to_table(spark, broker, "prices", texts, prices, "decimal(12,2)"),
+        copy_to_table(spark, broker, "upserted", texts, prices, "decimal(12,2)", upserts=True),
         copy_to_table(spark, broker, "readings", AMOUNTS, AMOUNTS, "string"),
     ]
     broker.now_ms += 3_600_000
     return SimpleNamespace(audit=Audit(spark, root, declared), late=late, root=root)
 
 
-@pytest.mark.parametrize("name", ["amounts", "spaces", "versions", "prices", "readings"])
+@pytest.mark.parametrize(
+    "name", ["amounts", "spaces", "versions", "prices", "upserted", "readings"]
+)
 def test_all_records_have_arrived(shop, name):
     assert (shop.audit.list_faults(name), shop.audit.count(name)) == ([], {"arrived": 4})
 

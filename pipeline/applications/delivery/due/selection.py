@@ -16,7 +16,7 @@ from pyspark.errors import AnalysisException, PySparkException
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from pipeline.applications.delivery.lake.tables import hash_kafka_key, name_cause
+from pipeline.applications.delivery.lake.tables import hash_kafka_key, name_cause, read_key_forms
 from pipeline.applications.delivery.obstacles import NotComparable
 from pipeline.applications.records.changes import ChangeKind, ChangeReader
 from pipeline.applications.records.events import is_in_tombstone
@@ -101,6 +101,7 @@ def make_change_reader(run: ActiveRun, entry: DeclaredApplication, hash_key: byt
         version=entry.version.input if entry.version else "",
         decoders=list(map(load_decoder, run.config.gate.records.formats)),
         hash_key=hash_key,
+        key_forms=read_key_forms(run.spark, entry),
     )
 
 

@@ -17,6 +17,7 @@ from pyspark.errors import AnalysisException, ParseException, PySparkException
 from pyspark.sql import Column, DataFrame, Row, SparkSession
 from pyspark.sql import functions as F
 
+from pipeline.applications.records.changes import KeyForm
 from pipeline.applications.records.column_names import (
     MAX_LISTED_COLUMNS,
     SEPARATORS,
@@ -31,7 +32,7 @@ from pipeline.model.installation import get_launcher
 from pipeline.model.keys import Partition
 from pipeline.model.manual import cite_page
 from pipeline.model.text import sanitise
-from pipeline.settings.applications import EventId, TableOutput
+from pipeline.settings.applications import DeclaredApplication, EventId, TableOutput
 from pipeline.settings.locations import Location
 from pipeline.settings.values import quote_name, quote_parts
 from pipeline.spark.unions import unite
@@ -188,6 +189,22 @@ def open_table(
         version=source.version,
         written_ms=source.written_ms,
     )
+
+
+def read_key_forms(spark: SparkSession, entry: DeclaredApplication) -> list[KeyForm]:
+    """Returns how the tables of a pipeline hold each part of `by`, if it has both. Raises `WrongTable`."""
+    if not (entry.tables and entry.by):
+        return []
+    types = [dict(open_table(spark, table, entry.by).rows.dtypes) for table in entry.tables]
+    names = (f"id{at}" for at in range(entry.by.input.count(",") + 1))
+    return [_classify_key([own[name] for own in types]) for name in names]
+
+
+def _classify_key(column_types: Sequence[str]) -> KeyForm:
+    if all(re.fullmatch(TEXT.pattern, name) for name in column_types):
+        return KeyForm.TEXT
+    are_fractions = all(name.startswith(("decimal", "double")) for name in column_types)
+    return KeyForm.FRACTION if are_fractions else KeyForm.OTHER
 
 
 def open_source(
