@@ -98,3 +98,9 @@ def test_the_next_nights_keep_each_proven_finding_open(spark, root):
         source["file"] = str(root / source["file"])
     assert audit_next_night("tuesday") == expected
     assert History(str(root / "output"), "tuesday").list_nights() == ["tuesday", "monday"]
+
+    for source in sources:
+        header = Path(source["file"]).read_text().splitlines(keepends=True)[0]
+        source["file"] += ".purged.csv"
+        Path(source["file"]).write_text(header)
+    assert audit_next_night("wednesday") == expected
