@@ -25,6 +25,7 @@ class DeliveryObstacle(StrEnum):
     NO_MATCH = "no_match"
     AMBIGUOUS = "ambiguous"
     NOT_DUE = "not_due"
+    UNDECIDED = "undecided"
     EXECUTORS_LOST = "executors_lost"
 
 
@@ -32,6 +33,9 @@ class MissingCause(StrEnum):
     """Why an output lacks a record. `docs/reference/pipeline-tables.md` explains the values."""
 
     NEVER_ARRIVED = "never_arrived"
+    BEYOND_REMOVED = "beyond_removed"
+    LEFT_INPUT = "left_input"
+    MAYBE_OTHER_SPELLING = "maybe_other_spelling"
     MAYBE_REMOVED = "maybe_removed"
     PASSED_UNSEEN = "passed_unseen"
     NEW_CHECKPOINT = "new_checkpoint"
@@ -229,7 +233,8 @@ DELIVERY = Table(
         _count("pending", "The readable records that are not due yet."),
         _count(
             "lost",
-            "The due records that are missing from the output, and are not known to have arrived.",
+            "The due records that are missing from the output, and are not known to have arrived. If a loss has "
+            "only candidates, only the sum of all partitions has a meaning.",
         ),
         _count("repeated", "The records that were delivered too often."),
         _count(
@@ -261,10 +266,10 @@ DELIVERY = Table(
         Column(
             "decided_start_offset",
             "long",
-            "From this offset on, each record has arrived in the table, or is in `silver.delivery_range`.",
+            "From this offset on, each record has arrived, or is in `silver.delivery_range`.",
             True,
         ),
-        Column("decided_end_offset", "long", "That holds below this offset.", True),
+        Column("decided_end_offset", "long", "For a table, that holds below this offset.", True),
         Column(
             "decided_versions", "array<long>", "It holds for these versions of the tables.", True
         ),
@@ -397,9 +402,16 @@ DELIVERY = Table(
             "If some records are unchecked, the time from which all are checked. Null if that is not known.",
             True,
         ),
-        _count("awaited", "The pending records that lack their output."),
-        Column("first_awaited_offset", "long", "The first of them.", True),
+        _count(
+            "awaited", "The records that lack their output, and that a later run has to decide."
+        ),
+        Column("first_awaited_offset", "long", "With `by`, the first of them.", True),
         Column("last_awaited_offset", "long", "The last of them.", True),
+        _count(
+            "excused",
+            "At most so many records in `compared_ranges` had no output, because it may have been removed.",
+        ),
+        Column("excused_end_offset", "long", "They lie below this offset.", True),
         Column(
             "undecided_output_count",
             "long",
@@ -407,7 +419,12 @@ DELIVERY = Table(
             "Each partition has the total. Null if that is not known.",
             True,
         ),
-        Column("source_end_ms", "long", "For a producer, the time of its newest row.", True),
+        Column(
+            "source_end_ms",
+            "long",
+            "For a producer, the time of the newest row that a run has last seen.",
+            True,
+        ),
         Column(
             "after_source_count",
             "long",
@@ -444,7 +461,7 @@ DELIVERY_RANGE = Table(
             "effect",
             "string",
             "lost, removed, repeated, aborted or unexpected. A gap in a table that cannot be decided is unchecked. "
-            "If ids repeat, maybe_lost, maybe_repeated and maybe_aborted list all candidates.",
+            "If only the number of records is known, maybe_lost, maybe_repeated and maybe_aborted list all candidates.",
         ),
         Column("first_offset", "long", "The first offset of the range."),
         Column("last_offset", "long", "Its last offset."),
@@ -452,7 +469,7 @@ DELIVERY_RANGE = Table(
         Column(
             "is_exact",
             "boolean",
-            "False if other records may be the affected ones. If ids repeat, such a range only gives their number, "
+            "False if other records may be the affected ones. Such a range only gives their number, "
             "and the candidates give their offsets.",
         ),
         Column(

@@ -15,10 +15,14 @@ class SendCause(StrEnum):
     LOG_CUT = "log_cut"
     OFFSET_TAKEN = "offset_taken"
     NOT_IN_LOG = "not_in_log"
+    BEYOND_REMOVED = "beyond_removed"
+    LEFT_SOURCE = "left_source"
     UNDATED = "undated"
     MAYBE_FORMER_TOPIC = "maybe_former_topic"
     MAYBE_OTHER_SPELLING = "maybe_other_spelling"
+    MAYBE_SAME_ID = "maybe_same_id"
     WAITING = "waiting"
+    PENDING = "pending"
 
     @property
     def is_proven_loss(self) -> bool:
@@ -29,14 +33,16 @@ UNPROVEN_CAUSES = (
     SendCause.UNDATED,
     SendCause.MAYBE_FORMER_TOPIC,
     SendCause.MAYBE_OTHER_SPELLING,
+    SendCause.MAYBE_SAME_ID,
     SendCause.WAITING,
+    SendCause.PENDING,
 )
 
 
 MISSING_SEND = Table(
     "silver",
     "missing_send",
-    "One row for each send of a declared producer that is lost, may be lost, or waits for its relay. It holds no id, "
+    "One row for each send of a declared producer that is lost, may be lost, or may still arrive. It holds no id, "
     "so sends with the same time, topic, partition and offset share a row. A lost send stays in this table until its "
     "record arrives, even if its source deletes it.",
     (
@@ -63,6 +69,13 @@ MISSING_SEND = Table(
             "aborted_records",
             "array<struct<topic:string,partition:int,offset:long>>",
             "The last aborted record of each send that has one.",
+            True,
+        ),
+        Column(
+            "excused_count",
+            "long",
+            "With the cause `beyond_removed`, so many of the finding's sends may have arrived. Each of its rows has "
+            "the total.",
             True,
         ),
     ),

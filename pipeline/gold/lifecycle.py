@@ -27,6 +27,7 @@ from typing import NamedTuple
 
 from pipeline.applications.classes import OVERTAKEN
 from pipeline.applications.detectors import delivery
+from pipeline.applications.detectors.declared_application import EXTRA_OUTPUT, MISSING_OUTPUT
 from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.detector import Lifetime, Need, Repair
@@ -454,16 +455,14 @@ class Comparison:
         return repairs.has_checked_group(self.logs, proof, self._unmet_needs)
 
     def _is_present(self, proof: Proof) -> bool:
-        """A hang, a wrong store or setting, a lost send and a missing row outlive the records that showed them."""
+        """A hang, a wrong store or setting, and a broken declaration outlive the records that showed them."""
         fate = self._fates[proof.finding_id]
         is_hang = proof.lifetime == ENDS_WITH_MARKER and proof.is_serious
-        has_begun_anew = proof.finding.proven_by == self._run_id or delivery.is_compared_otherwise(
-            self._facts.config, proof.finding, proof.declaration
-        )
         outlives = (
             is_hang
             or isinstance(proof.lifetime, Repair)
-            or delivery.outlives_records(proof.finding, has_begun_anew=has_begun_anew)
+            or delivery.outlives_records(proof.finding)
+            or (proof.finding.is_of(MISSING_OUTPUT, EXTRA_OUTPUT) and proof.is_proven)
         )
         return fate is Presence.PRESENT or (fate is EndReason.RECORDS_GONE and outlives)
 

@@ -361,6 +361,11 @@ class Assumption(Enum):
         "Ask the owner of the table. The audit can tell if it sees the rows first, or runs before VACUUM and "
         "before the table's history expires.",
     )
+    OLDER_ROWS_NOT_COPIED = Terms(
+        "The new table lacks the rows of the former one.",
+        "a table that was rebuilt with all its rows",
+        "Compare it with a backup of the former table, and accept the finding.",
+    )
     ROW_IS_OF_FORMER_TOPIC = Terms(
         "The table's rows with these offsets belong to the former topic of this name.",
         "a table that has the new records instead of the former ones",
@@ -400,15 +405,30 @@ class Assumption(Enum):
     )
     SENT_TO_PRESENT_TOPIC = Terms(
         "These sends went to the topic that the copy has.",
-        "a topic that was deleted and created again after them",
-        "If the topic was created again, leave the older rows out of the source. Otherwise declare `starts: earliest`.",
+        "a topic that was created, or created again, after them",
+        "If the topic is younger than these rows, accept the finding. Otherwise they are lost, which "
+        "`starts: earliest` declares.",
         is_temporary=True,
     )
     IDS_ARE_SPELLED_ALIKE = Terms(
-        "The source spells these ids as the records do.",
+        "Both sides spell these ids alike.",
         "ids that differ only in leading zeros, separators or letter case",
-        "Compare some of these rows with the records of that time or offset. If only the spelling differs, convert "
-        "the ids in a `query`. Otherwise the sends are lost: send them again.",
+        "Compare some of these ids on both sides. If only the spelling differs, convert them in a `query`, or name "
+        "another id in `by`. Otherwise the records are lost.",
+        is_temporary=True,
+    )
+    ROWS_ARE_OTHER_EVENTS = Terms(
+        "These rows are other events than the earlier rows with their ids.",
+        "an event that was sent again although it had arrived",
+        "Compare these rows with the earlier ones. If they are the same events, declare `deduplicates: true`. "
+        "Otherwise they are lost, and `by` must name a unique event id.",
+        is_temporary=True,
+    )
+    IS_ONLY_WRITER = Terms(
+        "The source must have a row for each record of the topic.",
+        "another producer that has begun to write the topic, or a source that is saved long before the copy",
+        "Check that the job which writes the source is running. If it runs long before each copy, raise `max_pause`. "
+        "If the records are those of another producer, accept the finding.",
         is_temporary=True,
     )
     KEEPS_DELETED_KEYS = Terms(

@@ -123,6 +123,8 @@ class Delivery(NamedTuple):
     awaited_count: int | None = None
     first_awaited_offset: int | None = None
     last_awaited_offset: int | None = None
+    excused_count: int | None = None
+    excused_end_offset: int | None = None
     undecided_output_count: int | None = None
     source_end_ms: int | None = None
     after_source_count: int | None = None
@@ -132,6 +134,10 @@ class Delivery(NamedTuple):
     def has_faults(self) -> bool:
         surplus = self.repeated_count or self.unexpected_count or self.aborted_count
         return bool(self.lost_count or self.removed_count or surplus)
+
+    @property
+    def has_awaited(self) -> bool:
+        return bool(self.awaited_count or self.waiting_since_ms)
 
     @property
     def has_result(self) -> bool:

@@ -47,7 +47,7 @@ from pipeline.wire.batch import CONTROL_ABORT
 from pipeline.wire.record_arrays import locate_records
 from schemas.delivery import DELIVERY_OUTPUT
 from schemas.gold import PROOF, Effect
-from schemas.sends import MISSING_SEND
+from schemas.sends import MISSING_SEND, SendCause
 
 _RECORDS = "hash_high bigint, hash_low bigint, hash_written bigint, log string, base_offset bigint, is_unknown boolean"
 _NO_IDS = (
@@ -131,7 +131,9 @@ def read_missing_rows(
     assert entry.by
     read_ids = partial(_read_ids, entry.by.output, list(map(load_decoder, formats)), hash_key)
     records = pack_shares(spark, shares).mapInArrow(read_ids, _RECORDS)
-    missing = _select_missing(candidates, records)
+    # The record with the id of such a row is that of an earlier row.
+    is_id_shared = instance.cause == SendCause.MAYBE_SAME_ID
+    missing = candidates if is_id_shared else _select_missing(candidates, records)
     ordered = missing.orderBy("sent_ms", "line", "partition", "offset")
     warning = _NO_IDS if records.isEmpty() else _compare_counts(missing, finding)
     rows = _add_other_columns(ordered.select("row.*"), entry.sent)
@@ -266,6 +268,11 @@ def _compare_counts(missing: DataFrame, finding: Finding) -> str:
         return (
             f"the result holds other sends than those of {name} too, because they have the same time and place. These "
             "may be newer than the copy, or may have arrived and been removed since. Do not send all of them again."
+        )
+    if finding.is_lower_bound and (count or 0) > (finding.record_count or 0):
+        return (
+            f"the result has {count:,} candidates for the {format_count(finding.record_count or 0, 'send')} of {name}. "
+            "The others may have arrived and been removed since. Do not send all of them again."
         )
     if (count or 0) < (finding.record_count or 0):
         return (

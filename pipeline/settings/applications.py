@@ -492,6 +492,14 @@ class DeclaredApplication(WithoutBlanks):
     def pause_limit_ms(self) -> int:
         return self.max_delay if self.max_pause is None else self.max_pause
 
+    @property
+    def passes_on_repeats(self) -> bool:
+        """Whether the audit can see that a repeat in its input gets a second output."""
+        return self.compares_ids and not self.deduplicates
+
+    def may_repeat_into(self, topics: Iterable[str | None]) -> bool:
+        return self.delivery == "at_least_once" and not set(self.output_topics).isdisjoint(topics)
+
     def is_only_writer(self, declared: Iterable[DeclaredApplication]) -> bool:
         """Whether every output needs an input. Without an upper limit, the application may also write by a timer."""
         own = set(self.output_names)

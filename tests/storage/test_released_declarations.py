@@ -103,4 +103,14 @@ def test_the_next_nights_keep_each_proven_finding_open(spark, root):
         header = Path(source["file"]).read_text().splitlines(keepends=True)[0]
         source["file"] += ".purged.csv"
         Path(source["file"]).write_text(header)
-    assert audit_next_night("wednesday") == expected
+    # The rows that waited have now left their source, so a loss takes the place of the stall.
+    (stall,) = (
+        row
+        for row in list_findings(root, "monday")
+        if (row.group_id, row.label) == ("refunds", "stalled")
+    )
+    wednesday = audit_next_night("wednesday")
+    assert wednesday.pop(stall.finding_id)[0] == "not_seen"
+    del expected[stall.finding_id]
+    assert {key: wednesday.pop(key) for key in expected} == expected
+    assert list(wednesday.values()) == [("new", "proven", stall.record_count)]

@@ -26,6 +26,11 @@ NARROW_CANDIDATES = (
     "The ranges that are not exact are only candidates, because the ids repeat. Narrow them by a unique id before you "
     "write or remove anything. If `by` names an id that is unique on both sides, the audit gives exact offsets."
 )
+CHECK_CANDIDATES = (
+    "The ranges that are not exact are only candidates. Some of them may have had their output, so ask its readers "
+    "which ones they lack before you write any of them again. In a compacted topic, an old record that you write again "
+    "replaces the newer value of its key."
+)
 UNRELIABLE = (
     "Do not repair by the ranges that are unreliable. An earlier run picked them from several candidates, so the "
     "affected records may be in no range. Set `by` to a unique id, and audit into a new output folder."

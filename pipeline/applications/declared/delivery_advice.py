@@ -40,6 +40,7 @@ _CHECK_VERSION_GUARD = (
     "their offsets."
 )
 _MAY_BE_RIGHT = (
+    MissingCause.MAYBE_OTHER_SPELLING,
     MissingCause.MAYBE_TOMBSTONE,
     MissingCause.MAYBE_NEWER_ROW,
     MissingCause.MAYBE_RESENT,
@@ -65,6 +66,10 @@ FIND_REWIND_CAUSE = (
     "Find out why the job's offset went back. The command `show` with the path of its checkpoint lists the possible "
     "causes. If more duplicates are still to come, it also names their offsets."
 )
+REMOVE_INPUT_REPEATS = (
+    "Its input has repeats, which `at_least_once` allows their writer. Make this application remove them, and declare "
+    "`deduplicates: true`. If its own readers tolerate them, declare `delivery: at_least_once` for it too."
+)
 _FORMER_TOPIC = (
     "The present topic has other records at these offsets, so do not read them from Kafka. If you need the records, "
     "get them from the system that produced them. The audit cannot see that repair, so then accept the finding."
@@ -82,6 +87,7 @@ def advise(
     is_former_topic: bool = False,
     has_truncate: bool = False,
     has_added_partition: bool = False,
+    has_repeated_input: bool = False,
     aborted: AbortedLoss | None = None,
     batches: BatchesAtRanges | None = None,
 ) -> Advice:
@@ -113,6 +119,8 @@ def advise(
         steps[-1:-1] = aborted.list_steps(entry)
     if batches and batches.rewind and not entry.upserts:
         steps = _repair_rewind(steps, explains_all=batches.has_only_rewinds)
+    if has_repeated_input:
+        steps.insert(0, REMOVE_INPUT_REPEATS)
     if has_added_partition and entry.group:
         steps.insert(1, _READ_ADDED_PARTITIONS)
     if _lacks_rows(entry, label) and has_merged_updates and not entry.upserts:
@@ -291,7 +299,7 @@ def _describe_write(entry: DeclaredApplication, causes: Collection[MissingCause]
         write += f" {_SKIP_DELETED}"
     if entry.dead_letters:
         write += " Leave out the records that are among the dead letters."
-    if MissingCause.PASSED_UNSEEN in causes:
+    if MissingCause.PASSED_UNSEEN in causes or set(causes) == {MissingCause.LEFT_INPUT}:
         write = (
             "Kafka no longer has the records. Get them from the system that produced them, and then accept the "
             "finding. Keep the topic's retention longer than the pipeline's longest pause."

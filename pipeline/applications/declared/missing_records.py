@@ -9,6 +9,7 @@ from pipeline.model.assumptions import Assumption
 from schemas.delivery import MissingCause
 
 ASSUMPTIONS = {
+    MissingCause.MAYBE_OTHER_SPELLING: Assumption.IDS_ARE_SPELLED_ALIKE,
     MissingCause.MAYBE_TOMBSTONE: Assumption.NO_UNSEEN_TOMBSTONE,
     MissingCause.MAYBE_NEWER_ROW: Assumption.NO_NEWER_ROW,
     MissingCause.MAYBE_RESENT: Assumption.IS_NEW_CHANGE,
@@ -26,6 +27,11 @@ DELETABLE = "deletable"
 """Is part of the id of each finding that `deletes: allowed` ends."""
 _MAX_OPERATIONS = 5
 _SENTENCES = {
+    MissingCause.BEYOND_REMOVED: "Retention or compaction has removed some outputs, but fewer than are missing. "
+    "Nothing shows which ones, so the ranges that are not exact list all candidates.",
+    MissingCause.LEFT_INPUT: "An earlier run saw records wait for their output. Retention has since deleted them from "
+    "the input, and the output has got too few records without an input to hold them.",
+    MissingCause.MAYBE_OTHER_SPELLING: "Outputs without an input have the same ids, apart from their spelling.",
     MissingCause.TOPIC_RECREATED: "The topic was deleted and created again, and the job did not begin the new topic "
     "at its start. Any rows with these offsets belong to the former topic.",
     MissingCause.OFFSET_SHARED: "The topic was deleted and created again, and the job seems not to have begun the "

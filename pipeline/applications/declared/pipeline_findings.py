@@ -8,23 +8,35 @@ from operator import attrgetter
 
 from pipeline.applications.declared.aborted_losses import find_aborted_loss
 from pipeline.applications.declared.batch_causes import BatchesAtRanges, find_batches
-from pipeline.applications.declared.candidates import IDS_REPEAT, NARROW_CANDIDATES, select_covered
+from pipeline.applications.declared.candidates import (
+    CHECK_CANDIDATES,
+    IDS_REPEAT,
+    NARROW_CANDIDATES,
+    select_covered,
+)
 from pipeline.applications.declared.delivery_advice import advise, advise_on_older_rows
 from pipeline.applications.declared.delivery_causes import EventAtRange, PipelineEvent, find_events
-from pipeline.applications.declared.delivery_rows import MAX_RANGES, STALLED_NAME, FaultRange
+from pipeline.applications.declared.delivery_rows import (
+    MAX_RANGES,
+    STALLED_NAME,
+    FaultRange,
+    list_ranges,
+)
 from pipeline.applications.declared.missing_records import explain_causes
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
 from pipeline.model.delivery import Delivery
 from pipeline.model.finding import INFO, MAJOR, MINOR, Finding, Place
 from pipeline.model.grouping import group_rows
-from pipeline.model.text import format_count, format_span, format_utc
+from pipeline.model.text import format_bound, format_count, format_span, format_utc
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.facts import Facts
 from schemas.delivery import CANDIDATE_EFFECTS, MissingCause
 from schemas.gold import Effect
 
 OLDER_ROWS = "older rows"
+_LEAST_COUNTS = (MissingCause.BEYOND_REMOVED, MissingCause.LEFT_INPUT, MissingCause.MAYBE_DUPLICATE)
+"""A range with one of these causes that is not exact gives only the least number of records."""
 _TITLES = {
     Effect.LOST: "{owner} is missing {records} of {topic} in its output {output}",
     Effect.REMOVED: "{owner} had delivered {records} of {topic} that {output} no longer has",
@@ -70,10 +82,29 @@ def _find_faulty_ranges(
         spans = [] if is_former else [row.to_affected_range() for row in sources]
         events = find_events(facts, entry, rows, spans)
         batches = find_batches(facts, entry, rows, spans)
-        finding = _describe_ranges(entry, rows, own, events, batches)
+        finding = _describe_ranges(
+            entry,
+            rows,
+            own,
+            events,
+            batches,
+            has_repeated_input=effect == Effect.REPEATED
+            and _has_repeated_input(facts, entry, rows),
+        )
         if not is_former and any(row.has_stand_ins for row in own):
             finding = _name_candidates(entry, finding, own, ranges)
         yield finding
+
+
+def _has_repeated_input(facts: Facts, entry: DeclaredApplication, rows: Sequence[Delivery]) -> bool:
+    topics = {row.topic for row in rows}
+    writers = {other.key for other in facts.config.pipelines if other.may_repeat_into(topics)}
+    return bool(writers and entry.passes_on_repeats) and any(
+        (span.group_id, span.output) in writers
+        and span.effect == Effect.REPEATED
+        and span.topic in topics
+        for span in list_ranges(facts)
+    )
 
 
 def _find_stalls(
@@ -109,14 +140,17 @@ def _name_candidates(
         and (row.topic in entry.output_topics) == is_output
     ]
     stand_ins = {row.to_affected_range() for row in own if row.has_stand_ins}
-    if covered := select_covered(stand_ins, candidates):
+    covered = select_covered(stand_ins, candidates)
+    if not covered:
+        candidates = []
+    elif finding.is_lower_bound:
+        finding = replace(finding, advice=Advice(CHECK_CANDIDATES, finding.advice))
+    else:
         finding = replace(
             finding,
             explanation=f"{finding.explanation} {IDS_REPEAT}",
             advice=Advice(NARROW_CANDIDATES, finding.advice),
         )
-    else:
-        candidates = []
     if entry.dead_letters and effect == Effect.LOST and not finding.assumes:
         # An unmatched letter may belong to any missing record, and not only to the one that it has excused.
         excused = [
@@ -170,6 +204,8 @@ def _describe(
     effect: Effect,
     topic: str | None,
     count: int,
+    *,
+    is_lower_bound: bool = False,
 ) -> Finding:
     version = rows[0].table_version
     arrived = sum(row.arrived_count or 0 for row in rows)
@@ -181,7 +217,7 @@ def _describe(
         severity=INFO if is_allowed else MAJOR,
         title=title.format(
             owner=_name_owner(entry),
-            records=format_count(count, "record"),
+            records=format_bound(format_count(count, "record"), is_lower_bound),
             topic=topic,
             output=topic if topic in entry.output_topics else entry.output_name,
         ),
@@ -192,6 +228,7 @@ def _describe(
         topic=topic,
         group_id=entry.name,
         record_count=count,
+        is_lower_bound=is_lower_bound or None,
         instance_names=(entry.output_name,),
     )
 
@@ -202,6 +239,8 @@ def _describe_ranges(
     ranges: Sequence[FaultRange],
     events: Sequence[EventAtRange],
     batches: BatchesAtRanges,
+    *,
+    has_repeated_input: bool,
 ) -> Finding:
     first = ranges[0]
     variant = first.variant
@@ -209,7 +248,10 @@ def _describe_ranges(
     causes = {MissingCause(row.cause) for row in ranges}
     operations = list(dict.fromkeys(row.operations for row in ranges if row.operations))
     count = sum(row.record_count for row in ranges)
-    finding = _describe(entry, rows, Effect(first.effect), first.topic, count)
+    is_lower_bound = any(row.has_stand_ins and row.cause in _LEAST_COUNTS for row in ranges)
+    finding = _describe(
+        entry, rows, Effect(first.effect), first.topic, count, is_lower_bound=is_lower_bound
+    )
     by_event = {PipelineEvent[row.event]: row for row in events}
     restart = by_event.get(PipelineEvent.NEW_CHECKPOINT)
     is_former = _is_former(first, rows)
@@ -260,6 +302,7 @@ def _describe_ranges(
             aborted=aborted,
             batches=batches,
             has_added_partition=PipelineEvent.ADDED_PARTITION in by_event,
+            has_repeated_input=has_repeated_input,
         ),
         places=[Place(first.topic, first.partition, first.first_offset, role)],
         ranges=spans,

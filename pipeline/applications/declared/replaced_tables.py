@@ -37,7 +37,7 @@ def find_replacement(entry: DeclaredApplication, row: Delivery) -> Iterator[Find
             Step("If they are missing by mistake, copy them from a backup of the former table."),
             Step("Accept the finding. The audit cannot check these rows."),
         ),
-        assumes=[Assumption.NO_ROWS_DELETED],
+        assumes=[Assumption.OLDER_ROWS_NOT_COPIED],
         topic=row.topic,
         group_id=entry.name,
         record_count=count,

@@ -26,6 +26,26 @@ _CHECK_SEQUENCES = (
     "Check the release of the client, and look in its log for errors about sequence numbers at that time. A broker "
     "drops a batch that has the producer id, epoch and sequence numbers of a recent one."
 )
+_FIND_CAUSE = [
+    "If some rows are not meant for this topic, or spell their ids differently, mend that with a query. If a send "
+    "can take longer, raise max_delay. In these cases, skip the next steps.",
+    "Check that the application counts a send as done only after the broker's answer, and not when send() or "
+    "produce() returns. A relay that polls by id or time also skips the rows whose database transaction "
+    "commits late.",
+    _KEEP_ACKNOWLEDGED,
+]
+CHECK_CANDIDATES = (
+    "These rows are only candidates, and some of them may have arrived. Ask the readers of the topic which ones they "
+    "lack, and leave out the others in the next step. In a compacted topic, an old record that you send again "
+    "replaces the newer value of its key."
+)
+_RESTORE_ROWS = [
+    "If the relay changes the time of a row when it sends it, name a column that does not change in `time`, accept the "
+    "finding, and skip the next steps.",
+    "Make the job that cleans the source keep the rows that were not sent.",
+    "Get the rows of that time from a backup. Send those again that the topic's readers lack, with their original ids.",
+    "Accept the finding.",
+]
 _PREVENTIONS = {
     SendCause.ABORTED: [
         "Make the application count a send as done only after its transaction has committed, and let it notice a "
@@ -39,14 +59,8 @@ _PREVENTIONS = {
         "finding, and skip the next steps.",
         _KEEP_ACKNOWLEDGED,
     ],
-    SendCause.NOT_IN_LOG: [
-        "If some rows are not meant for this topic, or spell their ids differently, mend that with a query. If a send "
-        "can take longer, raise max_delay. In these cases, skip the next steps.",
-        "Check that the application counts a send as done only after the broker's answer, and not when send() or "
-        "produce() returns. A relay that polls by id or time also skips the rows whose database transaction "
-        "commits late.",
-        _KEEP_ACKNOWLEDGED,
-    ],
+    SendCause.NOT_IN_LOG: _FIND_CAUSE,
+    SendCause.BEYOND_REMOVED: [*_FIND_CAUSE, CHECK_CANDIDATES],
 }
 
 
@@ -55,6 +69,8 @@ def advise_on_loss(
 ) -> Advice:
     if not cause.is_proven_loss:
         return Advice(DO_NOT_SEND_YET, Step(SAVE_ROWS))
+    if cause is SendCause.LEFT_SOURCE:
+        return Advice(*map(Step, _RESTORE_ROWS))
     steps = [SAVE_ROWS, *_PREVENTIONS[cause]]
     if any(abort.causes == [AbortCause.TIMEOUT] for abort in aborts):
         steps.append(RAISE_TIMEOUT)
@@ -100,7 +116,10 @@ def advise_on_surplus(entry: DeclaredApplication, effect: Effect) -> Advice:
             Step("Tell the readers of the topic. The ranges of this finding are these records."),
         )
     if entry.delivery == "at_least_once":
-        return Advice("The declaration allows this. Readers of the topic must tolerate duplicates.")
+        return Advice(
+            "The declaration allows this. Readers of the topic must tolerate duplicates. Declare each with "
+            "`deduplicates: true` if it removes them, and otherwise with `delivery: at_least_once`."
+        )
     return Advice(
         Step(
             "If duplicates are acceptable, as for most relays of an outbox, set `delivery: at_least_once`, and skip "

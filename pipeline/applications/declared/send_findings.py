@@ -10,13 +10,21 @@ from pipeline.applications.declared import send_advice
 from pipeline.applications.declared.aborted_losses import describe_abort
 from pipeline.applications.declared.delivery_rows import STALLED_NAME
 from pipeline.detect.common.rows import SEQUENCE_EVENTS
+from pipeline.model.advice import Advice, Step
 from pipeline.model.affected_range import AffectedRange, count_offsets
 from pipeline.model.assumptions import Assumption
 from pipeline.model.delivery import AbortedOutput, Delivery
 from pipeline.model.finding import INFO, MAJOR, Finding, Place
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Query
-from pipeline.model.text import format_count, format_span, format_utc, plural, sanitise
+from pipeline.model.text import (
+    format_bound,
+    format_count,
+    format_span,
+    format_utc,
+    plural,
+    sanitise,
+)
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.facts import Facts
@@ -26,6 +34,7 @@ from schemas.sends import SendCause
 _MAX_RANGES = 1_000
 """Of each finding. `silver.missing_send` has all offsets."""
 _MAX_NAMED = 3
+_STOPPED_SOURCE = "stopped_source"
 _GAP_KINDS = ("gap", "first", "bump_not_zero")
 _CAUSES = {
     SendCause.ABORTED: "A transaction with these ids was aborted, so read_committed consumers never see them.",
@@ -36,10 +45,16 @@ _CAUSES = {
     SendCause.OFFSET_TAKEN: "Their acknowledged offsets hold other records. Either the log was cut and later records "
     "took these offsets, or the broker took the sends for retries of earlier ones.",
     SendCause.NOT_IN_LOG: "The logs do not show why they are missing.",
+    SendCause.BEYOND_REMOVED: "Retention or compaction has removed some records, but fewer than are missing. Nothing "
+    "shows which ones.",
+    SendCause.LEFT_SOURCE: "An earlier run saw these rows wait. The source has since deleted them, and the topic has "
+    "got too few records without a row to hold them.",
+    SendCause.MAYBE_SAME_ID: "Their acknowledged offsets hold other records. Earlier rows have the same ids, and have "
+    "arrived.",
     SendCause.UNDATED: "Nothing shows that they were sent before the copy.",
     SendCause.MAYBE_FORMER_TOPIC: "Nothing shows that the present topic existed when they were sent.",
     SendCause.MAYBE_OTHER_SPELLING: "Records that belong to no send may be these, with another spelling of their ids. "
-    "Such records are at the acknowledged offsets, or the topic has about as many of them.",
+    "Such records are at the acknowledged offsets, or their ids differ only in that.",
 }
 _TITLE_ENDS = {
     SendCause.ABORTED: "; a transaction was aborted",
@@ -48,6 +63,7 @@ _TITLE_ENDS = {
     SendCause.OFFSET_TAKEN: "; each offset holds another record",
 }
 _ASSUMPTIONS = {
+    SendCause.MAYBE_SAME_ID: Assumption.ROWS_ARE_OTHER_EVENTS,
     SendCause.UNDATED: Assumption.SENT_BEFORE_COPY,
     SendCause.MAYBE_FORMER_TOPIC: Assumption.SENT_TO_PRESENT_TOPIC,
     SendCause.MAYBE_OTHER_SPELLING: Assumption.IDS_ARE_SPELLED_ALIKE,
@@ -72,6 +88,7 @@ class _MissingSends(NamedTuple):
     cause: str
     origin: str
     send_count: int
+    excused_count: int
     gone_count: int
     first_ms: int | None
     last_ms: int | None
@@ -98,6 +115,7 @@ _get_finding = attrgetter(*_FINDING.split(", "))
 _MISSING = Query(
     _MissingSends,
     f"""SELECT {_FINDING}, sum(send_count) AS send_count, sum(gone_count) AS gone_count,
+        coalesce(max(excused_count), 0) AS excused_count,
         min(if(send_count > 0, sent_ms, NULL)) AS first_ms, max(if(send_count > 0, sent_ms, NULL)) AS last_ms,
         min(first_line) AS first_line, max(last_line) AS last_line
     FROM {{missing_send}} GROUP BY ALL""",
@@ -131,18 +149,30 @@ def find_missing_sends(
     ranges = group_rows(facts.select(_RANGES), _get_finding)
     limit_ms = entry.pause_limit_ms + facts.config.clock_skew_ms
     for sends in sorted(_list_missing(facts, entry), key=str):
-        if not sends.send_count:
+        if not sends.send_count or sends.cause == SendCause.PENDING:
             continue
         if sends.cause != SendCause.WAITING:
             yield _describe_loss(facts, entry, row, sends, ranges[_get_finding(sends)])
         elif row.copied_ms - (sends.first_ms or row.copied_ms) > limit_ms:
             yield _describe_stall(entry, row, sends)
+    if row.after_source_count:
+        yield _describe_stopped_source(entry, row)
 
 
 def has_arrived(facts: Facts, entry: DeclaredApplication, finding: Finding) -> bool:
     """Whether this run has seen the records of all sends of an earlier loss."""
     return any(
         not sends.send_count and _name_instance(entry, sends) == finding.instance_names
+        for sends in _list_missing(facts, entry)
+    )
+
+
+def has_left_source(facts: Facts, entry: DeclaredApplication, stall: Finding) -> bool:
+    """Whether rows of an earlier stall have been deleted instead of sent."""
+    return any(
+        sends.cause == SendCause.LEFT_SOURCE
+        and sends.send_count
+        and (sends.last_ms or 0) >= (stall.first_timestamp_ms or 0)
         for sends in _list_missing(facts, entry)
     )
 
@@ -182,13 +212,18 @@ def _describe_loss(
         sentences += _name_gaps(facts, entry, sends)
     sentences += _locate(entry, sends)
     sentences.append(_describe_comparison(entry, row))
-    count = sends.send_count
+    count = sends.send_count - sends.excused_count
+    if sends.excused_count:
+        sentences.insert(1, f"There are {sends.send_count:,} candidates.")
+    is_lower_bound = bool(sends.excused_count) or cause is SendCause.LEFT_SOURCE
+    amount = format_count(count, "send")
     if spans and count_offsets(spans) != count:
         spans = []  # A part of the offsets would pass for the whole loss.
         sentences.append("The table silver.missing_send has their offsets.")
     return Finding(
         label=Effect.LOST.value,
-        title=f"{format_count(count, 'send')} of producer {entry.name} {plural(count, 'is', 'are')} not in "
+        title=f"{format_bound(amount, is_lower_bound).capitalize()} of producer {entry.name} "
+        f"{plural(count, 'is', 'are')} not in "
         f"{sends.topic or entry.output_name}{_TITLE_ENDS.get(cause, '')}",
         explanation=" ".join(sentences),
         advice=send_advice.advise_on_loss(entry, cause, aborts),
@@ -198,6 +233,7 @@ def _describe_loss(
         group_id=entry.name,
         application=sanitise(entry.name),
         record_count=count,
+        is_lower_bound=is_lower_bound or None,
         first_timestamp_ms=sends.first_ms,
         last_timestamp_ms=sends.last_ms,
         places=[
@@ -293,6 +329,28 @@ def _describe_stall(entry: DeclaredApplication, row: Delivery, sends: _MissingSe
         first_timestamp_ms=since_ms,
         last_timestamp_ms=row.copied_ms,
         instance_names=_name_instance(entry, sends),
+    )
+
+
+def _describe_stopped_source(entry: DeclaredApplication, row: Delivery) -> Finding:
+    """It has no count, so that an accepted one does not come back with each further record."""
+    assert entry.sent
+    source = entry.sent.location.name
+    records = format_count(row.after_source_count or 0, "record")
+    return Finding(
+        label=STALLED_NAME,
+        title=f"The source of producer {entry.name} has stopped, while {entry.output_name} went on",
+        explanation=f"The newest row of {source} is from {format_utc(row.source_end_ms or 0)}. Since then, "
+        f"{entry.output_name} has got {records} without a row, although each record before had one. So nothing shows "
+        "whether the newer sends have arrived.",
+        advice=Advice(Step(Assumption.IS_ONLY_WRITER.value.how_to_settle)),
+        assumes=[Assumption.IS_ONLY_WRITER],
+        topic=entry.output_topics[0],
+        group_id=entry.name,
+        application=sanitise(entry.name),
+        first_timestamp_ms=row.source_end_ms,
+        last_timestamp_ms=row.copied_ms,
+        instance_names=tuple(SendInstance(entry.output_name, _STOPPED_SOURCE, "", "")),
     )
 
 

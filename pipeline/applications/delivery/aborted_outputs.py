@@ -64,12 +64,12 @@ def _search(
     if not (inputs and judgement.request.outputs) or judgement.has_shared_ids:
         return {}
     transactions = read_transactions(
-        run, _list_readings(judgement, [*inputs, *judgement.request.outputs]), Span.HISTORY
+        run, list_readings(judgement, [*inputs, *judgement.request.outputs]), Span.HISTORY
     )
     aborted = transactions.where(F.col("marker_type") == CONTROL_ABORT)
     if not (outputs := _cover_aborts(judgement.request.outputs, aborted)):
         return {}
-    readings = _list_readings(judgement, [*inputs, *outputs])
+    readings = list_readings(judgement, [*inputs, *outputs])
     decoders = list(map(load_decoder, run.config.gate.records.formats))
     events = share_logs(run, readings, transactions).mapInArrow(
         watch_task(partial(_read_candidates, decoders, hash_key, len(inputs))),
@@ -116,7 +116,7 @@ def _cover_aborts(outputs: Sequence[LogWindow], aborted: DataFrame) -> list[LogW
     return windows
 
 
-def _list_readings(judgement: PipelineJudgement, windows: Sequence[LogWindow]) -> list[Reading]:
+def list_readings(judgement: PipelineJudgement, windows: Sequence[LogWindow]) -> list[Reading]:
     """All logs are read as inputs are, because only those give events for aborted records."""
     request = judgement.request
     rule = DeliveryRule(

@@ -92,6 +92,22 @@ class EarlierRun(NamedTuple):
         row = self.inputs.get(log.key)
         return (row.due_offset or 0) if row else 0
 
+    def get_decided_end(self, log: Log) -> int:
+        """Returns the input offset below which no record has to be decided again."""
+        if self.is_complete:
+            return self.get_due_offset(log)
+        return max((own.end_offset for own in self.get_compared_ranges(log.key)), default=0)
+
+    def get_seen_end(self, log: Log) -> int:
+        """Returns the end that an output had."""
+        state = self.outputs.get(log.key)
+        return state.end_offset if state else 0
+
+    @property
+    def undecided_output_count(self) -> int | None:
+        counts = (row.undecided_output_count for row in self.all_inputs.values())
+        return next(counts, None) if self.is_complete else None
+
     def date_cut(self, log: Log, copied_ms: int, first_kept_ms: int | None) -> int:
         """Returns a time before which all records that an output has lost were written."""
         state = self.outputs.get(log.key)
@@ -218,6 +234,7 @@ def _keep_only_losses(row: Delivery) -> Delivery:
         aborted_count=0,
         decided_start_ms=None,
         decided_end_ms=None,
+        undecided_output_count=None,
     )
 
 

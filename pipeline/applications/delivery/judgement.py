@@ -5,7 +5,7 @@ Tests: `tests/applications/delivery/test_delivery_cases.py`, `tests/applications
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 
 from pipeline.applications.delivery.due.due_offsets import PipelineWindows
@@ -35,6 +35,8 @@ from schemas.gold import Effect
 _ALL = range(2**62)
 _RARELY_SHARED = 10
 """An id still identifies an event if at most one input record in so many repeats one."""
+_LACKS_OUTPUT: tuple[Fate, ...] = RecordFault.LOST, InputFate.MAYBE_REMOVED, InputFate.BEFORE_START
+_NOT_ARRIVED = *_LACKS_OUTPUT, InputFate.AMBIGUOUS, InputFate.DROPPED
 _KEEP_OUTPUT = (
     "If compaction or retention removed them, set the topic's min.compaction.lag.ms or retention.ms to more than the "
     "time between two audits"
@@ -61,6 +63,7 @@ class PipelineJudgement:
         is_whole: The logs were read from their start, and not only from where the earlier run ended.
         proven: What `decide` has accepted.
         doubt: The first reason why it could not decide something.
+        unexcused_counts: How many of `InputFate.MAYBE_REMOVED` count as lost, because too few offsets are gone.
         has_only_records: By input topic, see `silver.delivery`.
     """
 
@@ -77,10 +80,15 @@ class PipelineJudgement:
             (total for total in totals if not total.is_output),
             lambda total: (total.fate, total.key),
         )
+        self._of_outputs = group_rows(
+            (total for total in totals if total.is_output), lambda total: (total.fate, total.key)
+        )
         self._logs = {log.key: log for log in (*windows.inputs, *windows.outputs)}
         self.proven: list[ProvenPart] = []
         self.doubt: tuple[DeliveryObstacle, str] | None = None
+        self.unexcused_counts: Mapping[Partition, int] = {}
         self._unproven: set[RecordFault] = set()
+        self._inputs = {window.key: window for window in request.inputs}
         self._due = {window.key: window.due for window in request.inputs}
         by_topic = group_rows(windows.inputs, lambda log: log.topic)
         self.has_only_records = {
@@ -135,8 +143,52 @@ class PipelineJudgement:
         return sum(total.record_count for total in totals)
 
     def count_arrived(self, key: Partition | None = None) -> int:
-        others = RecordFault.LOST, InputFate.BEFORE_START, InputFate.AMBIGUOUS, InputFate.DROPPED
-        return self.count(InputFate.DUE, key) - sum(self.count(fate, key) for fate in others)
+        return self.count(InputFate.DUE, key) - sum(self.count(fate, key) for fate in _NOT_ARRIVED)
+
+    def count_excused(self, key: Partition) -> int:
+        """Counts the records whose output retention or the cleaner may have removed."""
+        return self.count(InputFate.MAYBE_REMOVED, key) - self.unexcused_counts.get(key, 0)
+
+    def count_excused_earlier(self, key: Partition) -> int:
+        """Does the same for the records that only earlier runs have compared, while the input has any of them."""
+        row = self._earlier.inputs.get(key)
+        if row is None or not row.excused_end_offset:
+            return 0
+        is_left = self._logs[key].readable_start < row.excused_end_offset <= self._due[key].start
+        return (row.excused_count or 0) if is_left else 0
+
+    def count_in_output(self, fate: Fate, key: Partition) -> int:
+        return sum(total.record_count for total in self._of_outputs[fate, key])
+
+    def find_extent(self, fate: Fate, key: Partition) -> range:
+        """Returns the offsets from the first to the last input record with a fate."""
+        totals = self._of_inputs[fate, key]
+        return range(
+            min((total.first_offset for total in totals), default=0),
+            max((total.last_offset + 1 for total in totals), default=0),
+        )
+
+    def find_first_ahead(self, key: Partition) -> int | None:
+        """Returns the first offset of an output partition that belongs to a pending record."""
+        totals = self._of_outputs[ComparisonSign.AHEAD, key]
+        return min((total.first_offset for total in totals), default=None)
+
+    def has_stand_ins(self, fate: Fate) -> bool:
+        return any(not total.is_exact for total in self._totals[fate])
+
+    @property
+    def can_prove_loss(self) -> bool:
+        """Whether `decide` has found nothing unread that may be a missing output."""
+        return RecordFault.LOST not in self._unproven
+
+    def find_firm_start(self, key: Partition) -> int:
+        """Returns the offset from which each due record that this run does not find lost has its output."""
+        window = self._inputs.get(key)
+        if window is None or self.doubt:
+            return _ALL.stop
+        first_checked = max(window.due.start, self.find_first_delivered(key))
+        maybe_removed = self.find_extent(InputFate.MAYBE_REMOVED, key)
+        return max(first_checked, window.whole_from, window.uncut_from, maybe_removed.stop)
 
     def find_first_delivered(self, key: Partition) -> int:
         return max(
@@ -145,12 +197,13 @@ class PipelineJudgement:
 
     def find_output_starts(self) -> dict[Partition, int]:
         """Returns from where the outputs are still complete, if removed records may explain missing ones."""
-        if not (self.count(RecordFault.LOST) or self.count(InputFate.BEFORE_START)):
+        if not any(map(self.count, _LACKS_OUTPUT)):
             return {}
         return {
             total.key: total.last_offset + 1
             for total in self._totals[ComparisonSign.GONE]
             if not self._logs[total.key].skips_offsets
+            and total.last_offset >= self._logs[total.key].start
         }
 
     def needs_whole_logs(self) -> bool:
@@ -247,13 +300,20 @@ class PipelineJudgement:
 
     def _choose_cause(self, total: Total) -> MissingCause:
         """Says whether a record outside the copy may explain a missing output."""
-        windows = self.windows
         if total.is_deletable:
             return MissingCause.MAYBE_TOMBSTONE
-        is_input_cut = windows.absent or any(log.start for log in windows.inputs)
-        if self._entry.deduplicates and is_input_cut and windows.timeline.is_output_cut:
+        if total.is_respelled:
+            return MissingCause.MAYBE_OTHER_SPELLING
+        if self.may_repeat_removed_ids:
             return MissingCause.MAYBE_DUPLICATE
         return MissingCause.NEVER_ARRIVED
+
+    @property
+    def may_repeat_removed_ids(self) -> bool:
+        """Whether a record may need no output, because both its first copy and the output of that are gone."""
+        windows = self.windows
+        is_input_cut = bool(windows.absent) or any(log.start for log in windows.inputs)
+        return self._entry.deduplicates and is_input_cut and windows.timeline.is_output_cut
 
     @property
     def _reads_aborted(self) -> bool:
@@ -266,10 +326,10 @@ class PipelineJudgement:
         for key in (*self._earlier.inputs, *self._earlier.outputs):
             log = self._logs.get(key)
             for fate in RecordFault:
-                if fate is RecordFault.LOST and self.windows.tables:
-                    continue  # `explain_missing_rows` keeps these.
+                if fate is RecordFault.LOST:
+                    continue  # `carry_losses` and `explain_missing_rows` keep these.
                 stop = max(starts.get(key, _ALL.stop), self.find_first_delivered(key))
-                if self.doubt or not (self.windows.tables or fate is RecordFault.LOST):
+                if self.doubt or not self.windows.tables:
                     stop = _ALL.stop  # Nothing takes a record out of a topic again.
                 elif fate is RecordFault.REPEATED and log and self.windows.offsets:
                     continue
@@ -277,10 +337,15 @@ class PipelineJudgement:
                     *self._entry.key,
                     *key,
                     effect=fate.value,
-                    log_start=log.start if log else 0,
+                    log_start=self._find_carried_start(fate, log),
                     stop=stop,
                 )
             yield from self._list_carried_candidates(key)
+
+    def _find_carried_start(self, fate: RecordFault, log: Log | None) -> int:
+        """Retention repairs nothing. Only the repeats that the declaration allows are forgotten with their records."""
+        is_allowed = fate is RecordFault.REPEATED and self._entry.delivery == "at_least_once"
+        return log.start if log and is_allowed else 0
 
     def _list_carried_candidates(self, key: Partition) -> Iterator[CarriedPart]:
         """A stand-in may be in another partition than its candidates, so these stay while any stand-in can."""
@@ -289,12 +354,11 @@ class PipelineJudgement:
             is_repairable = self.windows.tables or fate is RecordFault.LOST
             if is_repairable and self._replaces_earlier_faults:
                 continue
-            outlasts_log = self.windows.tables and fate is RecordFault.LOST
             yield CarriedPart(
                 *self._entry.key,
                 *key,
                 effect=candidates.value,
-                log_start=log.start if log and not outlasts_log else 0,
+                log_start=self._find_carried_start(fate, log),
                 stop=_ALL.stop,
             )
 
@@ -305,7 +369,7 @@ class PipelineJudgement:
             return True
         if self.doubt or self.windows.absent or self.count(InputFate.BEFORE_START):
             return False
-        return not any(due.start for due in self._due.values())
+        return not any(map(self.find_firm_start, self._due))
 
     def list_output_states(self) -> Iterator[OutputState]:
         """An output whose input may be newer than the copy is left to the next run."""
@@ -313,9 +377,10 @@ class PipelineJudgement:
         for total in self._totals[RecordFault.UNEXPECTED] if stops and self.is_only_writer else ():
             if total.last_offset >= (stop := self._limit(total).stop):
                 stops[total.key] = min(stops[total.key], max(stop, total.first_offset))
-        ahead = {total.key: total.first_offset for total in self._totals[ComparisonSign.AHEAD]}
         for number, (key, stop) in enumerate(stops.items()):
-            yield self.windows.describe_output(self.request, number, stop, ahead.get(key))
+            yield self.windows.describe_output(
+                self.request, number, stop, self.find_first_ahead(key)
+            )
 
     @property
     def is_only_writer(self) -> bool:
@@ -545,9 +610,8 @@ class PipelineJudgement:
             is_unclear = is_cut or self.doubt or self.count(ComparisonSign.SHARED_ID)
             return has_unexpected and self.is_only_writer and not is_unclear
         is_odd = has_unexpected or (self._is_idle_group and not windows.timeline.is_output_cut)
-        lacks_output = self.count(RecordFault.LOST) > 0 or (
-            self.count(InputFate.BEFORE_START) > 0 and is_odd
-        )
+        is_lost = self.count(RecordFault.LOST) > 0 or bool(self.unexcused_counts)
+        lacks_output = is_lost or (is_odd and any(map(self.count, _LACKS_OUTPUT)))
         return lacks_output and not self.count_arrived()
 
     @property
@@ -582,14 +646,16 @@ class PipelineJudgement:
         candidates = self._totals[FaultCandidate.LOST]
         return all(total.last_offset in self._limit_loss(total) for total in candidates)
 
+    def find_proven_end(self, log: Log) -> int:
+        """Returns the input offset below which the copy must have the output."""
+        windows = self.windows
+        proven = windows.timeline.find_passed(log, is_proven=True) if windows.outputs else _ALL.stop
+        return max(proven, self._earlier.get_due_offset(log) if self._earlier.is_complete else 0)
+
     def _limit_loss(self, total: Total) -> range:
         """Returns the offsets whose output the copy must have, and notes a doubt if others are missing."""
-        windows = self.windows
         log = self._logs[total.key]
-        proven = windows.timeline.find_passed(log, is_proven=True) if windows.outputs else _ALL.stop
-        proven = max(
-            proven, windows.earlier.get_due_offset(log) if self._earlier.is_complete else 0
-        )
+        proven = self.find_proven_end(log)
         if total.last_offset >= proven:
             self._note(
                 DeliveryObstacle.NOT_COPIED,

@@ -21,7 +21,7 @@ from pipeline.applications.delivery.due.due_offsets import PipelineWindows
 from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.results.ranges import Total
-from pipeline.applications.records.fates import FaultCandidate, RecordFault
+from pipeline.applications.records.fates import FaultCandidate, InputFate, RecordFault
 from pipeline.model.delivery import Delivery
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import Partition
@@ -108,14 +108,14 @@ def _name_missing(windows: PipelineWindows, log: Log, offset: int, losses: Seque
 
 
 def add_doubts(
-    windows: PipelineWindows, rows: Iterable[Delivery], failed: FailedTrials
+    judgement: PipelineJudgement, rows: Iterable[Delivery], failed: FailedTrials
 ) -> Iterator[Delivery]:
     """Gives an obstacle to the rows that the answers cannot decide."""
-    doubts = dict(_list_possible_stalls(windows))
+    doubts = dict(_list_possible_stalls(judgement.windows))
     doubts |= {key: trial.doubt for key, trial in failed.items() if trial.doubt}
     for row in rows:
         key = Partition(row.topic or "", row.partition or 0)
-        if not row.obstacle and (doubt := doubts.get(key) or _find_expired(windows, key, row)):
+        if not row.obstacle and (doubt := doubts.get(key) or _find_expired(judgement, key, row)):
             obstacle, text = doubt
             row = row._replace(obstacle=obstacle, obstacle_text=text, compared_offset=None)
         yield row
@@ -147,12 +147,14 @@ def _list_possible_stalls(windows: PipelineWindows) -> Iterator[tuple[Partition,
             yield log.key, (DeliveryObstacle.NO_PROGRESS, text)
 
 
-def _find_expired(windows: PipelineWindows, key: Partition, row: Delivery) -> _Doubt | None:
+def _find_expired(judgement: PipelineJudgement, key: Partition, row: Delivery) -> _Doubt | None:
     """The doubt of the earlier run must not turn into a pass because retention has taken the evidence."""
+    windows = judgement.windows
     earlier = windows.earlier.inputs.get(key)
     if not (earlier and earlier.obstacle == DeliveryObstacle.NOT_DUE and row.unchecked_count):
         return None
-    if row.lost_count or (row.compared_offset or 0) <= (earlier.due_offset or 0):
+    excused = judgement.find_extent(InputFate.MAYBE_REMOVED, key)
+    if row.lost_count or max(row.compared_offset or 0, excused.stop) <= (earlier.due_offset or 0):
         return None
     return DeliveryObstacle.NOT_COPIED, (
         f"records of {key.topic}-{key.partition} had no output in run {windows.earlier.run_id}, and retention or "

@@ -12,7 +12,8 @@ and topic. Missing records that differ in severity or certainty get separate one
   [its rows are gone](../reference/pipeline-tables.md#why-a-row-is-missing). This is minor after
   a DELETE with a condition or a MERGE. With `deletes: allowed`, such rows are only counted. If another table has taken
   the place of the one that had records which have left Kafka, the finding is unproven, and the verdict is unknown.
-* `repeated`: A record has more outputs than declared. With `delivery: at_least_once`, this is only a note.
+* `repeated`: A record has more outputs than declared. With `delivery: at_least_once`, this is only a note. If such a
+  repeat gets an output of its own from the next pipeline, that pipeline has repeated the record too.
 * `aborted`: A record of an aborted transaction is in the output.
 * `unexpected`: An output belongs to no input record.
 * `stalled`: Readable records have waited for longer than `max_pause`, and the position in their partition has not
@@ -25,11 +26,12 @@ the checkpoint still has them.
 
 The input of a producer is [its own record of its sends](../reference/producers.md). An acknowledged send without a
 readable record is `lost`, and one with several is `repeated`. A failed send that is readable is `aborted`. Rows of an
-outbox after the last one that has arrived are `stalled`.
+outbox after the last one that has arrived are `stalled`. So is a source that has stopped while its topic went on.
 
 Normal: Newer records are pending, and a later run decides them. Records from before the pipeline began are not expected
 in its output. Nor are those in its `dead_letters`.
-Records that retention or compaction may have cut on either side are not checked.
+Each offset that retention or compaction has removed from the output
+[excuses at most one missing record](../reference/pipelines.md#what-excuses-a-missing-record).
 
 Refuted by: A declaration that does not describe the pipeline, such as one that leaves out a filter or a dead-letter
 topic.
@@ -86,6 +88,7 @@ LOST = FindingClass(
     rests_on=(Premise.PARTITION_NAME, Premise.COPY_AFTER_COMMIT),
     list_compared_logs=list_declared_outputs,
     has_record_times=True,
+    gate=ClassGate(prevents_pass=DoubtRule.MISSING_RECORDS),
 )
 REMOVED = FindingClass(
     CODE,
@@ -95,6 +98,7 @@ REMOVED = FindingClass(
     "Rows that had arrived in a table are gone.",
     rests_on=(Premise.PARTITION_NAME,),
     has_record_times=True,
+    gate=ClassGate(prevents_pass=DoubtRule.MISSING_RECORDS),
 )
 REPEATED = FindingClass(
     CODE,
@@ -229,12 +233,11 @@ def is_compared_otherwise(config: Config, finding: Finding, declaration: str | N
     return bool(present) and not is_continued_by(declaration, present or "")
 
 
-def outlives_records(finding: Finding, *, has_begun_anew: bool) -> bool:
-    """Whether a finding lasts after its records have left Kafka, although no run finds it again.
-
-    A run takes over the missing records of a pipeline, unless it cannot continue from the run that found them.
-    """
-    return is_about_lost_sends(finding) or (has_begun_anew and finding.is_of(LOST, REMOVED))
+def outlives_records(finding: Finding) -> bool:
+    """Retention repairs nothing. Only a note and a stall end when their records have left Kafka."""
+    if finding.code != CODE or finding.is_of(STALLED):
+        return False
+    return finding.is_of(LOST, REMOVED) or finding.severity != INFO
 
 
 def has_compared_again(facts: Facts, finding: Finding, declaration: str) -> bool:
@@ -314,15 +317,17 @@ def _is_repaired(facts: Facts, finding: Finding) -> bool:
         return send_findings.has_arrived(facts, entry, finding)
     if not entry or any(row.obstacle for row in rows) or replaced_tables.is_about_one(finding):
         return False
+    if entry.producer and finding.is_of(STALLED):
+        return not send_findings.has_left_source(facts, entry, finding)
     if entry.producer:
-        return finding.is_of(STALLED, LOST)
+        return finding.is_of(LOST)
     if finding.is_of(STALLED) or (finding.is_of(REPEATED) and entry.has_offset_columns):
         return True
     if finding.is_of(UNEXPECTED):
         return bool(entry.tables) and rows[0].unexpected_count == 0
-    if entry.tables and finding.is_of(LOST, REMOVED):
+    if finding.is_of(LOST, REMOVED):
         return _covers_ranges(rows, finding, attrgetter("decided_start_offset"))
-    if entry.tables or finding.is_of(LOST):
+    if entry.tables:
         return _covers_ranges(rows, finding, attrgetter("compared_offset"))
     return False
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
+from itertools import chain
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
@@ -30,7 +31,14 @@ from pipeline.applications.records.matching import (
     read_transactions,
 )
 from pipeline.applications.records.offsets import count_copies, unite_requests
-from pipeline.applications.records.request import MAYBE_DELETED, RESENT, RESULT, RecordNeed, Request
+from pipeline.applications.records.request import (
+    MAYBE_DELETED,
+    RESENT,
+    RESPELLED,
+    RESULT,
+    RecordNeed,
+    Request,
+)
 from pipeline.model.query import Span
 from pipeline.silver.run import ActiveRun
 from pipeline.spark.unions import unite
@@ -49,35 +57,52 @@ _COUNTS_OF_ID = {
     "open_inputs": f"is_aborted AND zone = {Zone.PENDING}",
     "earlier_outputs": f"is_target AND zone = {Zone.EARLIER}",
     "due_outputs": f"is_target AND {_IS_DUE}",
+    # The cleaner may have removed further inputs with their id.
+    "compacted_inputs": "NOT is_target AND hole_sign IS NOT NULL",
+    "repeats": f"{_IS_INPUT} AND is_repeat AND position > 1",
+    "passed_repeats": f"{_IS_INPUT} AND is_repeat AND position > 1 AND zone != {Zone.PENDING}",
 }
+_COUNTS_OF_ALIKE_IDS = {
+    "stray_outputs": "is_target AND in_source + in_aborted = 0",
+    "stray_inputs": f"{_IS_INPUT} AND in_target = 0",
+}
+"""Ids with the same `hash_high` differ at most in their spelling."""
+_PASSED = "(earlier_inputs + due_inputs - passed_repeats)"
+_EVENTS = "(in_source - repeats)"
 # Of several inputs with one id, the first ones are the stand-ins, because they may lie before the application's start.
-_IS_LOST = "in_target < least * (earlier_inputs + due_inputs - number + 1) AND (in_target = 0 OR early_elsewhere = 0)"
+_IS_LOST = (
+    f"in_target < least * ({_PASSED} - number + 1) AND (in_target = 0 OR early_elsewhere = 0)"
+)
 _IS_DROPPED = f"{_IS_INPUT} AND {_IS_DUE} AND least = 0 AND in_target = 0"
-_IS_EXACT_LOSS = "(in_source = 1 OR in_target = 0)"
-_IS_EXACT_REPEAT = "(in_source <= 1 AND (most <= 1 OR NOT is_target))"
+_IS_EXACT_LOSS = f"({_EVENTS} = 1 OR in_target = 0)"
+_IS_EXACT_REPEAT = f"({_EVENTS} <= 1 AND (most <= 1 OR NOT is_target))"
 _IS_EXACT_ABORTED = "(in_source = 0 AND in_target >= in_aborted)"
 _HAS_EACH_ATTEMPT = "((in_source = 1 AND in_target > most * in_aborted) IS TRUE)"
 _FATES_OF_EVENT: dict[Fate, str] = {
     RecordFault.LOST: f"{_IS_INPUT} AND {_IS_DUE} AND {_IS_LOST}",
     # The output of an earlier or a pending input may stand in for a missing one.
     InputFate.AMBIGUOUS: f"""{_IS_INPUT} AND {_IS_DUE} AND NOT ({_IS_LOST}) AND (
-        earlier_inputs + early_elsewhere > 0 AND in_target < least * (earlier_inputs + due_inputs)
-        OR in_target > least * (earlier_inputs + due_inputs) AND in_target < least * in_source)""",
-    RecordFault.REPEATED: f"""IF(is_target, {_IS_DUE} AND number > allowed,
+        earlier_inputs + early_elsewhere > 0 AND in_target < least * {_PASSED}
+        OR in_target > least * {_PASSED} AND in_target < least * {_EVENTS})""",
+    RecordFault.REPEATED: f"""compacted_inputs = 0 AND IF(is_target, {_IS_DUE} AND number > allowed,
         NOT is_aborted AND number = 1 AND surplus > 0)""",
-    RecordFault.ABORTED: f"""is_aborted AND {_IS_DUE}
+    RecordFault.ABORTED: f"""is_aborted AND {_IS_DUE} AND compacted_inputs = 0
         AND in_target > IF(number + open_inputs = 1, 0, most * (number + open_inputs - 1))""",
-    RecordFault.UNEXPECTED: f"""is_target AND {_IS_DUE} AND in_source + in_aborted = 0
+    RecordFault.UNEXPECTED: f"""is_target AND {_IS_DUE} AND in_source + in_aborted = 0 AND stray_inputs = 0
         AND (most IS NULL OR number <= allowed)""",
     FaultCandidate.LOST: f"""{_IS_INPUT} AND {_IS_DUE} AND NOT {_IS_EXACT_LOSS}
-        AND in_target < least * due_inputs AND early_elsewhere = 0""",
+        AND in_target < least * (due_inputs - passed_repeats) AND early_elsewhere = 0""",
     FaultCandidate.REPEATED: f"NOT is_aborted AND topic IS NOT NULL AND NOT {_IS_EXACT_REPEAT} AND surplus > 0",
     FaultCandidate.ABORTED: f"""is_aborted AND {_IS_DUE} AND NOT {_IS_EXACT_ABORTED} AND NOT {_HAS_EACH_ATTEMPT}
         AND in_target > IF(in_source + open_inputs = 0, 0, most * (in_source + open_inputs))""",
     InputFate.DROPPED: f"{_IS_DROPPED} AND counted_below IS NOT NULL",
+    InputFate.AWAITED: f"""{_IS_INPUT} AND zone = {Zone.PENDING} AND least > 0 AND in_target = 0
+        AND counted_below IS NOT NULL""",
+    InputFate.REPAIRED: f"""{_IS_INPUT} AND offset >= watched_start AND offset < watched_end
+        AND in_target >= least * {_EVENTS}""",
     Recount.DROPPED: f"{_IS_DROPPED} AND offset < counted_below",
     Recount.DUE: f"is_selective AND NOT is_aborted AND {_IS_DUE} AND offset < counted_below",
-    ComparisonSign.SHARED_ID: f"{_IS_INPUT} AND number > 1",
+    ComparisonSign.SHARED_ID: f"{_IS_INPUT} AND number > 1 + repeats",
     ComparisonSign.DELIVERED: f"{_IS_INPUT} AND NOT has_duplicate AND in_target > greatest(least, 1) * (in_source - 1)",
     ComparisonSign.AHEAD: """is_target AND topic IS NOT NULL AND in_source + open_inputs > earlier_inputs + due_inputs
         AND number > least * (earlier_inputs + due_inputs)""",
@@ -94,6 +119,13 @@ _FATES_WITHOUT_ID: dict[Fate, str] = {
     OutputFate.UNCHECKED: "is_target",
 }
 _CANDIDATES = tuple(map(str, FaultCandidate))
+_IN_RUNS = (*RecordFault, *FaultCandidate, InputFate.MAYBE_REMOVED, InputFate.REPAIRED)
+_FLAGS = {
+    "is_early": "offset < started_by",
+    "is_before_cut": "offset < uncut_from",
+    "needs_first_output": "needs_first_output",
+}
+"""What `_form_runs` needs to know of a lost record."""
 _IS_EXACT = f"""CASE fate
   WHEN '{RecordFault.LOST}' THEN {_IS_EXACT_LOSS}
   WHEN '{RecordFault.REPEATED}' THEN {_IS_EXACT_REPEAT}
@@ -101,6 +133,7 @@ _IS_EXACT = f"""CASE fate
   ELSE fate NOT IN {_CANDIDATES} END"""
 _REMARK = f"""CASE fate
   WHEN '{ComparisonSign.UNDECODED}' THEN remark
+  WHEN '{RecordFault.LOST}' THEN IF(in_target = 0 AND stray_outputs > 0, '{RESPELLED}', NULL)
   WHEN '{RecordFault.REPEATED}'
     THEN IF(in_aborted > 0 AND in_target <= most * (in_source + in_aborted), '{RESENT}', NULL)
   WHEN '{RecordFault.ABORTED}' THEN IF({_HAS_EACH_ATTEMPT}, '{RESENT}', NULL)
@@ -113,6 +146,7 @@ _FATES_OF_RANGE: dict[Fate, str] = {
     InputFate.DUE: "state IN ('readable', 'deletable')",
     InputFate.EXCLUDED: "state = 'excluded'",
     InputFate.PENDING: "state = 'pending'",
+    InputFate.AWAITED: "state = 'awaited'",
     InputFate.UNCHECKED: "state = 'unchecked'",
     InputFate.DROPPED: "state = 'dropped'",
     Recount.STORED: "state = 'stored'",
@@ -137,8 +171,9 @@ def compare(run: ActiveRun, requests: Sequence[Request], hash_key: bytes) -> Dat
     ranges = [_classify_copies(count_copies(run, by_offset))] if by_offset else []
     if by_id:
         ranges += _compare_ids(run, by_id, hash_key)
-    empty = make_local_frame(run.spark, [], f"{RESULT}, is_early boolean")
-    return _form_runs(unite([empty, *ranges])).select(empty.columns[:-1])
+    empty = make_local_frame(run.spark, [], RESULT)
+    flags = empty.withColumns(dict.fromkeys(_FLAGS, F.lit(False)))
+    return _form_runs(unite([flags, *ranges])).select(empty.columns)
 
 
 def _compare_ids(
@@ -160,7 +195,7 @@ def _compare_ids(
             or request.dead_letters is not None,
         )
         for is_target, windows in ((False, request.inputs), (True, request.outputs)):
-            for window in windows:
+            for window in chain.from_iterable(own.split() for own in windows):
                 readings.append(Reading(len(readings), window, rule, number, is_target))
         if request.row_hashes is not None:
             readings.append(Reading(len(readings), TABLE, rule, number))
@@ -180,7 +215,7 @@ def _compare_ids(
 
 
 def _select_input(requests: Mapping[int, Request], events: DataFrame) -> DataFrame:
-    """Drops or sets aside the input events that need no output. Adds the columns `has_duplicate` and `aside`."""
+    """Drops or sets aside the input events that need no output. Adds `has_duplicate`, `aside` and `is_repeat`."""
     needs = unite_requests({number: request.needs for number, request in requests.items()})
     if needs is not None:
         excluded = needs.where(f"need = '{RecordNeed.EXCLUDED}'").withColumnRenamed(
@@ -193,7 +228,11 @@ def _select_input(requests: Mapping[int, Request], events: DataFrame) -> DataFra
         events = _set_dead_letters_aside(events, letters.withColumnRenamed("request", "rule"))
     if any(request.deduplicates for request in requests.values()):
         events = _set_duplicates_aside(events)
-    return events
+    repeats = unite_requests({number: request.repeats for number, request in requests.items()})
+    if repeats is None:
+        return events.withColumn("is_repeat", F.lit(False))
+    marked = repeats.withColumnRenamed("request", "rule").withColumn("is_repeat", F.lit(True))
+    return events.join(marked, ["rule", "topic", "partition", "offset"], "left")
 
 
 def _set_aside(events: DataFrame, condition: str, fate: InputFate) -> DataFrame:
@@ -230,16 +269,19 @@ def _set_duplicates_aside(events: DataFrame) -> DataFrame:
 
 
 def _count_offsets_to_read(run: ActiveRun, readings: Sequence[Reading]) -> DataFrame:
-    """Those that were read are subtracted from these, so that a file which has vanished does not look like a loss."""
+    """Those that were read are subtracted from these, so that a file which has vanished does not look like a loss.
+
+    In a compacted part, the rest are its holes.
+    """
     skipped = {replica.replica_id: replica.skipped_count for replica in run.replicas}
     rows = [
         (
             request,
-            OFFSETS,
+            str(window.hole_sign or OFFSETS),
             is_output,
             window.topic,
             window.partition,
-            len(window.read) - skipped[window.replica_id],
+            len(window.read) - (0 if window.hole_sign else skipped[window.replica_id]),
         )
         for _, window, _, request, is_output in readings
         if window is not TABLE
@@ -254,7 +296,8 @@ def _list_fates(conditions: Mapping[Fate, str]) -> str:
 
 
 def _classify_events(events: DataFrame) -> DataFrame:
-    fates = f"""CASE WHEN hash_high IS NULL
+    fates = f"""CASE WHEN hash_high IS NULL AND remark = '{OFFSETS}' THEN array(coalesce(hole_sign, remark))
+                     WHEN hash_high IS NULL
                         THEN array(remark, IF(remark = '{RecordFault.UNEXPECTED}', '{OutputFate.UNMATCHED}', NULL))
                      WHEN aside IS NOT NULL THEN array(IF(zone = {Zone.EARLIER}, NULL, aside))
                      WHEN remark IS NULL THEN {_list_fates(_FATES_OF_EVENT)}
@@ -262,11 +305,15 @@ def _classify_events(events: DataFrame) -> DataFrame:
     counts = (
         f"count_if({test}) OVER {ALL_ALIKE} AS {name}" for name, test in _COUNTS_OF_ID.items()
     )
+    alike_counts = (
+        f"count_if({test} AND aside IS NULL) OVER (PARTITION BY hash_high, rule) AS {name}"
+        for name, test in _COUNTS_OF_ALIKE_IDS.items()
+    )
     return (
-        events.selectExpr("*", *counts)
+        events.selectExpr("*", *counts, *alike_counts)
         .selectExpr(
             "*",
-            "most * IF(in_source = 0, greatest(in_aborted, 1), in_source + open_inputs) AS allowed",
+            f"most * IF(in_source = 0, greatest(in_aborted, 1), {_EVENTS} + open_inputs) AS allowed",
         )
         .selectExpr(
             "*",
@@ -279,10 +326,10 @@ def _classify_events(events: DataFrame) -> DataFrame:
             "fate",
             "is_target AS is_output",
             *("topic", "partition", "offset AS first_offset", "offset AS last_offset"),
-            f"IF(hash_high IS NULL, IF(fate = '{OFFSETS}', -weight, weight), 1) AS record_count",
+            f"IF(hash_high IS NULL, IF(remark = '{OFFSETS}', -weight, weight), 1) AS record_count",
             f"{_IS_EXACT} AS is_exact",
             f"{_REMARK} AS remark",
-            "offset < started_by AS is_early",
+            *(f"{condition} AS {name}" for name, condition in _FLAGS.items()),
         )
     )
 
@@ -309,7 +356,11 @@ def _form_runs(ranges: DataFrame) -> DataFrame:
     delivered = (
         f"count_if(fate = '{ComparisonSign.DELIVERED}') OVER ({of_log} ORDER BY first_offset)"
     )
-    fate = f"IF(fate = '{RecordFault.LOST}' AND is_early AND {delivered} = 0, '{InputFate.BEFORE_START}', fate)"
+    fate = f"""CASE WHEN fate != '{RecordFault.LOST}' THEN fate
+        WHEN is_early AND {delivered} = 0 THEN '{InputFate.BEFORE_START}'
+        WHEN remark IS NULL AND (is_before_cut OR needs_first_output AND {delivered} = 0)
+            THEN '{InputFate.MAYBE_REMOVED}'
+        ELSE fate END"""
     # Within a run, the offsets grow by as much as the sum of the lengths.
     lengths = f"sum(last_offset - first_offset + 1) OVER ({of_log}, fate, is_exact, remark ORDER BY first_offset)"
     run_key = F.expr(f"struct(last_offset - {lengths}, is_exact, remark)")
@@ -322,9 +373,7 @@ def _form_runs(ranges: DataFrame) -> DataFrame:
     )
     return (
         ranges.withColumn("fate", F.expr(fate))
-        .withColumn(
-            "run", F.when(F.col("fate").isin(*map(str, RecordFault), *_CANDIDATES), run_key)
-        )
+        .withColumn("run", F.when(F.col("fate").isin(*map(str, _IN_RUNS)), run_key))
         .groupBy(*log, "fate", "run")
         .agg(*map(F.expr, figures))
         .filter("record_count > 0")

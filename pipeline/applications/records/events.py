@@ -359,6 +359,8 @@ def _build_events(
         remarks = pa.array(map(reasons.get, range(count)), pa.string())
         if is_counted:
             counts[InputFate.DUE] -= int((zones[rows] == Zone.DUE).sum())
+    watched = reading.window.watched
+    is_watched = (places["offset"] >= watched.start) & (places["offset"] < watched.stop)
     columns = {
         **places,
         "reading": np.full(count, reading.number, np.int32),
@@ -366,8 +368,8 @@ def _build_events(
         "hash_high": hash_high,
         "hash_low": hashes[:, 1],
         "hash_written": hashes[:, 2],
-        "weight": np.full(
-            count, _NEVER_BALANCED if are_tombstones or are_aborted else reading.weight
+        "weight": np.where(
+            is_watched | are_tombstones | are_aborted, _NEVER_BALANCED, reading.weight
         ),
         "order_value": order_values,
         "remark": remarks,

@@ -5,7 +5,7 @@
 | `RecordFault`    | What is wrong with a record.                 | Runs of offsets | `judgement.py`               |
 | `FaultCandidate` | That a record may be the one with a fault.   | Runs of offsets | `judgement.py`               |
 | `ComparisonSign` | How far the comparison can be trusted.       | Sums            | `judgement.py`               |
-| `InputFate`      | How an input record counts.                  | Sums            | `results/input_counts.py`    |
+| `InputFate`      | How an input record counts.                  | Mostly sums     | `results/input_counts.py`    |
 | `OutputFate`     | How an output record counts.                 | Sums            | `results/output_counts.py`   |
 | `Recount`        | How the counts of several runs add up.       | Sums            | `results/rows.py`            |
 
@@ -62,6 +62,10 @@ class ComparisonSign(StrEnum):
     """Input with the id of an earlier input record."""
     UNDECODED = "undecoded"
     """Records whose id could not be read. Each may be the counterpart of any record of the other side."""
+    SEEN_HOLE = "seen_hole"
+    """Offsets that the cleaner has removed below `LogWindow.seen_below`."""
+    UNSEEN_HOLE = "unseen_hole"
+    """Those that it has removed from there on."""
     GONE = "gone"
     """Output that the broker has removed since its headers were fetched. Only `last_offset` has a meaning."""
 
@@ -73,6 +77,12 @@ class InputFate(StrEnum):
     """All readable input in `LogWindow.due` that could be compared, whatever became of it."""
     PENDING = "pending"
     """Readable input after `LogWindow.due`."""
+    AWAITED = "awaited"
+    """Pending input that needs an output, and has none yet."""
+    MAYBE_REMOVED = "maybe_removed"
+    """By id, in runs: due input whose output is missing, and may have been removed. See `LogWindow.uncut_from`."""
+    REPAIRED = "repaired"
+    """By id, in runs: input in `LogWindow.watched` that has its output."""
     UNCHECKED = "unchecked"
     """Input in `LogWindow.due` that cannot be compared, such as a tombstone if the id is in the value."""
     DROPPED = "dropped"

@@ -195,7 +195,7 @@ def match_blocks(
     Offsets without a fault are only counted, in rows that span all due offsets.
     With `Request.needs`, only a record that needs an output is `readable`. One that has a row against its need is
     `excluded`, and one whose row a tombstone may have removed is `deletable`. A `dead_letter` needs no row. Pending
-    offsets that have rows already are also counted as `ahead` or `aborted_ahead`.
+    offsets that have rows already are also counted as `ahead` or `aborted_ahead`, and the others as `awaited`.
 
     All requests share one plan, because planning takes longer than comparing a small table.
     """
@@ -351,6 +351,7 @@ def _divide_by_state(by_copies: DataFrame) -> DataFrame:
     has_rows = "counted_below IS NOT NULL AND copies >= greatest(least, 1)"
     totals = {
         "dead_letter": "mask & dead_letter & (due | ~settled)",
+        "awaited": "if(counted_below IS NOT NULL AND least > 0 AND copies = 0, mask & readable & ~settled, 0L)",
         "ahead": "if(counted_below IS NOT NULL AND copies > 0, mask & readable & ~settled, 0L)",
         "aborted_ahead": "if(counted_below IS NOT NULL AND copies > 0, mask & aborted & ~settled, 0L)",
         "dropped": "if(counted_below IS NOT NULL AND least = 0 AND copies = 0, mask & due & readable, 0L)",

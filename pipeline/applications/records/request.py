@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple
 
+from pipeline.applications.records.fates import ComparisonSign
 from pipeline.model.keys import Partition
 
 if TYPE_CHECKING:
@@ -16,14 +17,18 @@ class LogWindow(NamedTuple):
     """The offsets of one partition that take part in a comparison.
 
     Attributes:
-        read: The offsets that are read. They must begin after the last hole of the log.
+        read: The offsets that are read. They may have holes only below `whole_from`.
         due: The part of `read` that is decided. The other records only explain records of the other side. It must end
             at or before the last stable offset.
         by: What identifies an event. Empty if offsets are compared.
         started_by: The application is known to have begun at or before this offset of its input. An earlier record is
             lost only if a record before it was delivered.
         counted_below: An earlier run has counted the input below this offset, which may be 0. If it is None, the result
-            leaves out the fates that only serve the totals: `InputFate.DROPPED` and all of `Recount`.
+            leaves out the fates that only serve the totals: `InputFate.DROPPED`, `AWAITED` and all of `Recount`.
+        seen_below: An earlier run has seen the log below this offset.
+        uncut_from: The output of an earlier input record may have been removed.
+        needs_first_output: That also holds for a later record, unless one before it was delivered.
+        watched: The input of which the result names each record that has its output.
     """
 
     replica_id: int
@@ -34,10 +39,32 @@ class LogWindow(NamedTuple):
     by: str = ""
     started_by: int = 0
     counted_below: int | None = None
+    whole_from: int = 0
+    seen_below: int = 0
+    uncut_from: int = 0
+    needs_first_output: bool = False
+    watched: range = range(0)
 
     @property
     def key(self) -> Partition:
         return Partition(self.topic, self.partition)
+
+    @property
+    def hole_sign(self) -> ComparisonSign | None:
+        """For a part from `split`, what an offset without a record means. None if it must have none."""
+        if self.read.start >= self.whole_from:
+            return None
+        is_seen = self.read.start < self.seen_below
+        return ComparisonSign.SEEN_HOLE if is_seen else ComparisonSign.UNSEEN_HOLE
+
+    def split(self) -> Iterator[LogWindow]:
+        """Yields the parts whose offsets are counted separately: those with holes if there are any, and the rest."""
+        whole_from = max(self.read.start, self.whole_from)
+        border = min(max(self.read.start, self.seen_below), whole_from)
+        for offsets in (range(self.read.start, border), range(border, whole_from)):
+            if offsets:
+                yield self._replace(read=offsets)
+        yield self._replace(read=range(whole_from, self.read.stop))
 
 
 class Request(NamedTuple):
@@ -51,6 +78,7 @@ class Request(NamedTuple):
             If offsets are compared, a record that it leaves out is unchecked.
         deduplicates: Of the input records with one id, only the first needs an output.
         dead_letters: The `topic`, `partition` and `offset` of input records that may lack their output.
+        repeats: The same columns for the input records that are known to repeat another, and so need no output.
     """
 
     inputs: Sequence[LogWindow]
@@ -62,6 +90,7 @@ class Request(NamedTuple):
     needs: DataFrame | None = None
     deduplicates: bool = False
     dead_letters: DataFrame | None = None
+    repeats: DataFrame | None = None
 
 
 class RecordNeed(StrEnum):
@@ -83,6 +112,9 @@ RESENT = "resent"
 MAYBE_DELETED = "maybe_deleted"
 """The remark of a loss of records with `RecordNeed.OUTPUT_UNLESS_DELETED`."""
 
+RESPELLED = "respelled"
+"""The remark of a loss if an output without an input has nearly the same id."""
+
 RESULT = (
     "request int, fate string, is_output boolean, topic string, partition int, first_offset bigint, "
     "last_offset bigint, record_count bigint, is_exact boolean, remark string"
@@ -92,5 +124,5 @@ and other fate (`fates.py`).
 
 `request` is the position in the list of requests. Rows of a table that is compared by id have no topic or offsets.
 `is_exact` is false if other records with the same id may be the affected ones. `remark` says why the first undecoded
-record has no id, or is `RESENT` or `MAYBE_DELETED`.
+record has no id, or is `RESENT`, `MAYBE_DELETED` or `RESPELLED`.
 """

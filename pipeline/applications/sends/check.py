@@ -3,8 +3,10 @@
     sources.py, hashing.py, topic_records.py        read both sides, and hash their ids
     sieve.py, matching.py                           join them
     moments.py, judgement.py, missing_sends.py      lost and stalled sends
+    excused_sends.py                                those that retention or the cleaner may have removed
+    stopped_source.py                               a source that has stopped
     surplus.py                                      repeated sends, and failed ones that are readable
-    nights.py                                       what earlier runs have decided
+    nights.py, awaited_sends.py                     what earlier runs have decided, and left open
 
 Tests: `tests/applications/sends`.
 """
@@ -19,6 +21,7 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.aborted_outputs import MAX_TRANSACTIONS
+from pipeline.applications.delivery.accounting import doubt_undecided
 from pipeline.applications.delivery.due.declared_logs import (
     list_outputs,
     require_one_copy,
@@ -30,11 +33,14 @@ from pipeline.applications.delivery.judgement import are_ids_shared
 from pipeline.applications.delivery.results import ranges
 from pipeline.applications.delivery.results.rows import describe_pipeline
 from pipeline.applications.sends import missing_sends, nights, surplus
+from pipeline.applications.sends.awaited_sends import follow_awaited
+from pipeline.applications.sends.excused_sends import excuse_removed
 from pipeline.applications.sends.judgement import judge_missing
 from pipeline.applications.sends.matching import SendMatch
-from pipeline.applications.sends.moments import find_moments
+from pipeline.applications.sends.moments import SendMoments, find_moments
 from pipeline.applications.sends.sources import open_sends
 from pipeline.applications.sends.states import DOUBTS, SendState
+from pipeline.applications.sends.stopped_source import check_source
 from pipeline.applications.sends.topic_records import read_topic_records
 from pipeline.model.delivery import AbortedOutput, Delivery
 from pipeline.model.text import format_count, plural
@@ -48,7 +54,14 @@ from schemas.gold import Effect
 from schemas.sends import MISSING_SEND, SendCause
 
 _LARGE_OFFSETS = 100_000
-_SETTLED = (SendState.LOST, SendState.CONFIRMED, SendState.MAYBE_REMOVED, SendState.BEFORE_TOPIC)
+_EXCUSED = (SendState.MAYBE_REMOVED, SendState.BEFORE_TOPIC)
+_SETTLED = (
+    *_EXCUSED,
+    SendState.LOST,
+    SendState.CONFIRMED,
+    SendState.MAYBE_FORMER_TOPIC,
+    SendState.MAYBE_SAME_ID,
+)
 """No later run learns more about these."""
 
 
@@ -64,6 +77,7 @@ class SendResult(NamedTuple):
 class _StateTotal(NamedTuple):
     send_count: int
     first_ms: int | None
+    last_ms: int | None
     aborted_count: int
 
 
@@ -88,6 +102,7 @@ class SendCheck:
         require_payloads(self._outputs)
         self.source = open_sends(run.spark, entry)
         self._states: dict[SendState, _StateTotal] = {}
+        self._excused_count = 0
 
     @property
     def is_large(self) -> bool:
@@ -96,48 +111,101 @@ class SendCheck:
         return max(offset_count, self.source.row_count or 0) > _LARGE_OFFSETS
 
     def compare(self) -> SendResult:
-        records = read_topic_records(self._run, self.entry, self._outputs, self._hash_key)
+        records = read_topic_records(
+            self._run, self.entry, self._outputs, self._earlier, self._hash_key
+        )
         match = SendMatch(self._run, self.entry, self.source, records, self._hash_key)
         moments = find_moments(match, self._logs, self._earlier)
         row = describe_pipeline(self._logs, self.entry)._replace(
-            table_version=self.source.version, has_shared_ids=_has_shared_ids(match), lost_count=0
+            table_version=self.source.version,
+            has_shared_ids=_has_shared_ids(match),
+            lost_count=0,
+            awaited_count=0,
         )
         missing = None
-        if match.count("missing") or (self._earlier_row and self._earlier_row.lost_count):
-            judged = judge_missing(match, moments, self._logs, self._earlier)
-            row, missing = self._follow_missing(match, row, judged)
+        earlier = self._earlier_row
+        has_earlier_rows = earlier and (earlier.lost_count or earlier.has_awaited)
+        if match.count("missing") or match.may_lack_copies or has_earlier_rows:
+            row, missing = self._follow_missing(match, row, moments)
         row, surplus_ranges = self._find_surplus(match, row)
         row = self._add_counts(match, row)
-        if doubt := next(self._list_doubts(match), None):
+        row = row._replace(**check_source(match, self._logs, earlier)._asdict())
+        if doubt := next(self._list_doubts(match, row, moments), None):
             row = row._replace(obstacle=doubt[0], obstacle_text=doubt[1])
         decided = range(0)
         if not doubt:
-            unsettled = [total for state, total in self._states.items() if state not in _SETTLED]
-            ends_ms = [
-                moments.due_ms,
-                max(match.list_times("last_ms"), default=NEVER) + 1,
-                *(total.first_ms for total in unsettled if total.first_ms),
-            ]
-            decided = range(max(moments.clear_ms + 1, moments.begun_ms), min(ends_ms))
+            decided = self._find_decided_times(match, moments)
+            row = row._replace(
+                checked_since_ms=self._find_checked_since(row),
+                undecided_output_count=self._count_undecided_records(match, moments),
+            )
         decided = nights.extend_decided(nights.find_decided_times(self._earlier), decided)
         if decided:
             row = row._replace(decided_start_ms=decided.start, decided_end_ms=decided.stop)
         outputs = list(self._describe_outputs(match, is_complete=not doubt))
         return SendResult(row, outputs, surplus_ranges, missing)
 
+    def _count(self, *states: SendState) -> int:
+        return sum(self._states[state].send_count for state in states if state in self._states)
+
+    def _find_last_excused_ms(self) -> int | None:
+        times = (self._states[state].last_ms for state in _EXCUSED if state in self._states)
+        return max(filter(None, times), default=None)
+
+    def _find_decided_times(self, match: SendMatch, moments: SendMoments) -> range:
+        unsettled = [total for state, total in self._states.items() if state not in _SETTLED]
+        ends_ms = [
+            moments.due_ms,
+            max(match.list_times("last_ms"), default=NEVER) + 1,
+            *(total.first_ms for total in unsettled if total.first_ms),
+        ]
+        return range(
+            max((self._find_last_excused_ms() or NEVER) + 1, moments.begun_ms), min(ends_ms)
+        )
+
+    def _find_checked_since(self, row: Delivery) -> int | None:
+        last_ms = self._find_last_excused_ms()
+        is_only_excuse = row.input_unchecked_count == self._count(*_EXCUSED)
+        return last_ms + 1 if last_ms and is_only_excuse else None
+
+    def _count_undecided_records(self, match: SendMatch, moments: SendMoments) -> int | None:
+        """A later source may have rows for the records of no send, and for those that were removed at once."""
+        last_arrived_ms = max(match.list_times("last_arrived_ms"), default=NEVER)
+        if last_arrived_ms > self._logs.copied_ms + self.entry.max_delay:
+            return (
+                None  # The next run cannot tell by the time of a send whether this one has seen it.
+            )
+        return (
+            match.count("other_records")
+            + match.count("unacknowledged")
+            + sum(log.end - log.stable_end for log in match.records.logs)
+            + sum(own.offset_count for own in moments.removed if own.until_ms > moments.due_ms)
+        )
+
     def _follow_missing(
-        self, match: SendMatch, row: Delivery, judged: DataFrame
+        self, match: SendMatch, row: Delivery, moments: SendMoments
     ) -> tuple[Delivery, DataFrame | None]:
         """Adds the losses of earlier runs. Returns the row with the losses, and the rows of `silver.missing_send`."""
-        carried = None
-        if self._earlier_row and self._earlier_row.lost_count:
-            stored = self._earlier.read(self._run, self.entry, MISSING_SEND)
-            carried = keep_rows(nights.carry_losses(match, stored))
-            judged = nights.keep_lost(judged, carried)
-        judged = keep_rows(judged)
+        earlier = self._earlier_row
+        stored = self._earlier.read(self._run, self.entry, MISSING_SEND)
+        undecided = stored.where(f"NOT {nights.IS_PROVEN}").select("sent_ms")
+        judged = judge_missing(match, moments, self._logs, self._earlier, undecided)
+        carried_parts = []
+        if earlier and earlier.lost_count:
+            losses = keep_rows(nights.carry_losses(match, stored))
+            judged = nights.keep_lost(judged, losses)
+            carried_parts.append(losses)
+        if earlier and earlier.has_awaited:
+            gone = follow_awaited(match, stored, moments, self._logs, self._earlier)
+            carried_parts += [] if gone is None else [gone]
+        carried = unite(carried_parts) if carried_parts else None
+        judged = keep_rows(judged.withColumn("excused_count", F.expr("0L")))
+        if moments.clear_ms != NEVER:
+            judged = keep_rows(excuse_removed(judged, moments.removed, self.entry.output_topics))
         totals = judged.groupBy("state").agg(
             F.count("*"),
             F.min("locator.sent_ms"),
+            F.max("locator.sent_ms"),
             F.count_if(F.col("cause") == SendCause.ABORTED.value),
         )
         self._states = {SendState(state): _StateTotal(*rest) for state, *rest in totals.collect()}
@@ -145,14 +213,12 @@ class SendCheck:
             return row, None
         copies = missing_sends.find_aborted_copies(match, judged)
         missing = keep_rows(missing_sends.tabulate_missing(match, judged, copies, carried))
-        proven = [cause.value for cause in SendCause if cause.is_proven_loss]
-        ((lost_count,),) = (
-            missing.where(F.col("cause").isin(proven)).agg(F.sum("send_count")).collect()
-        )
-        row = row._replace(lost_count=lost_count or 0)
-        if waiting := self._states.get(SendState.WAITING):
-            row = row._replace(waiting_since_ms=waiting.first_ms, is_wait_proven=True)
-        if lost_count:
+        counts = missing_sends.count_missing(missing)
+        self._excused_count = counts.excused_count
+        row = row._replace(lost_count=counts.lost_count, awaited_count=counts.awaited_count)
+        if counts.waiting_since_ms:
+            row = row._replace(waiting_since_ms=counts.waiting_since_ms, is_wait_proven=True)
+        if counts.lost_count:
             row = row._replace(aborted_outputs=self._list_aborts(match, copies) or None)
         return row, missing
 
@@ -173,14 +239,24 @@ class SendCheck:
 
     def _find_surplus(self, match: SendMatch, row: Delivery) -> tuple[Delivery, DataFrame | None]:
         """Nothing takes a record out of a topic again, so earlier ranges stay even if the source lacks their rows."""
-        repeated_count = 0 if row.has_shared_ids else match.count("repeated")
-        parts = [surplus.select_repeats(match)] if repeated_count else []
+        parts = []
+        further_copies = 0
+        if match.count("repeated") and not row.has_shared_ids:
+            repeats, further_copies = surplus.find_repeats(match)
+            parts.append(repeats)
         if match.count("failed_but_readable"):
             parts.append(surplus.select_failed(match))
         earlier = self._earlier_row
         if earlier and (earlier.repeated_count or earlier.aborted_count):
+            allowed = [Effect.REPEATED] if self.entry.delivery == "at_least_once" else []
             carried = [
-                ranges.CarriedPart(*self.entry.key, *log.key, effect.value, log.start, ALWAYS)
+                ranges.CarriedPart(
+                    *self.entry.key,
+                    *log.key,
+                    effect.value,
+                    log_start=log.start if effect in allowed else 0,
+                    stop=ALWAYS,
+                )
                 for log in match.records.logs
                 if log.key in self._earlier.outputs
                 for effect in (Effect.REPEATED, Effect.ABORTED)
@@ -194,7 +270,6 @@ class SendCheck:
         for key, count in ranges.count_faults(merged).items():
             counts[key.effect] += count
         # A send with three records counts once. Each copy of a send that has left the source counts as one.
-        further_copies = match.count("further_copies") if repeated_count else 0
         row = row._replace(
             repeated_count=counts[Effect.REPEATED] - further_copies,
             aborted_count=counts[Effect.ABORTED],
@@ -211,13 +286,17 @@ class SendCheck:
                 InputCount.UNCHECKED: rows.without_outcome + rows.without_id,
             }
         )
-        if any(map(self._logs.lacks_records, self._outputs)):
+        if not all(log.is_intact for log in match.records.logs):
             # The record of such a send, or its marker, may be in the part that was not read.
             for name in (InputCount.UNACKNOWLEDGED, InputCount.DROPPED):
                 counts[InputCount.UNCHECKED] += counts.pop(name)
-        send_count = counts.total() + match.count("missing")
+        send_count = counts.total() + match.count("missing") + self._count(SendState.MAYBE_SAME_ID)
         for state, total in self._states.items():
             counts[state.counted_as] += total.send_count
+        unproven_count = counts[InputCount.MISSING] - self._count(SendState.LOST)
+        excused_count = min(self._excused_count, self._count(SendState.LOST))
+        counts[InputCount.MISSING] -= excused_count
+        counts[InputCount.UNCHECKED] += excused_count
         matched_count = match.count("arrived") + match.count("unacknowledged")
         outputs = Counter(
             {
@@ -228,8 +307,6 @@ class SendCheck:
         )
         columns: dict[str, Any] = {name.column: counts[name] for name in InputCount}
         columns |= {name.column: outputs[name] for name in OutputCount}
-        lost = self._states.get(SendState.LOST)
-        unproven_count = counts[InputCount.MISSING] - (lost.send_count if lost else 0)
         return row._replace(
             readable_count=send_count,
             arrived_count=counts[InputCount.ARRIVED],
@@ -240,15 +317,20 @@ class SendCheck:
             **columns,
         )
 
-    def _list_doubts(self, match: SendMatch) -> Iterator[tuple[DeliveryObstacle, str]]:
+    def _list_doubts(
+        self, match: SendMatch, row: Delivery, moments: SendMoments
+    ) -> Iterator[tuple[DeliveryObstacle, str]]:
         assert self.entry.sent
         output = self.entry.output_name
         source = self.entry.sent.location.name
         rows = match.row_totals
+        wrong_times = ""
+        if moments.has_wrong_times:
+            wrong_times = ", because sends that have arrived are dated after the copy"
         for state, (obstacle, reason) in DOUBTS.items():
             if total := self._states.get(state):
                 count = total.send_count
-                reason = reason.format(undecoded=match.records.undecoded)
+                reason = reason.format(undecoded=match.records.undecoded, wrong_times=wrong_times)
                 sends = f"{format_count(count, 'send')} {plural(count, 'was', 'were')}"
                 yield obstacle, f"{sends} not found in {output}, but {reason}"
         if rows.without_outcome:
@@ -286,6 +368,15 @@ class SendCheck:
                 "many ids have several acknowledged rows, so a repeat proves nothing, and a loss can stay hidden. "
                 "Set by to a unique event id",
             )
+        # The finding about a source that has stopped says the same, and can be accepted.
+        has_decided = not is_new or row.arrived_count or row.has_faults or row.after_source_count
+        if doubt := doubt_undecided(
+            self.entry,
+            has_decided=bool(has_decided),
+            awaited_count=self._count(SendState.PENDING),
+            excused_count=self._count(SendState.MAYBE_REMOVED),
+        ):
+            yield doubt
 
     def _describe_outputs(self, match: SendMatch, *, is_complete: bool) -> Iterator[OutputState]:
         last_offsets = {total.log: total.last_offset for total in match.totals}

@@ -10,7 +10,14 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.due.logs import Log, PipelineLogs
 from pipeline.applications.delivery.earlier import EarlierRun
-from pipeline.applications.sends.matching import ID, IS_ACKNOWLEDGED, IS_MISSING, SendMatch
+from pipeline.applications.sends.matching import (
+    HAS_ROW,
+    ID,
+    IS_ACKNOWLEDGED,
+    IS_MISSING,
+    LACKS_COPIES,
+    SendMatch,
+)
 from pipeline.applications.sends.moments import SendMoments
 from pipeline.applications.sends.nights import find_decided_times, has_ever_matched
 from pipeline.applications.sends.sources import LOCATOR
@@ -35,11 +42,19 @@ _CAUSE = f"""CASE
 
 
 def judge_missing(
-    match: SendMatch, moments: SendMoments, all_logs: PipelineLogs, earlier: EarlierRun
+    match: SendMatch,
+    moments: SendMoments,
+    all_logs: PipelineLogs,
+    earlier: EarlierRun,
+    undecided: DataFrame,
 ) -> DataFrame:
     """Returns a row for each missing send, with its `state`, and the `locator` and `line` of its first row.
 
-    `cause` is the `SendCause` that it has if it is lost.
+    `cause` is the `SendCause` that it has if it is lost. With `is_removable`, its state holds only if no removed
+    offset excuses it.
+
+    Args:
+        undecided: The `sent_ms` of the sends that the earlier run has missed, and has not called lost.
     """
     spark = match.sends.sparkSession
     logs = [
@@ -49,38 +64,46 @@ def judge_missing(
     are_all_whole = all(map(all_logs.is_whole, match.records.logs)) and not any(
         map(all_logs.may_lack_partitions, match.entry.output_topics)
     )
-    missing = match.ids.where(IS_MISSING).select(*ID, "open_copies", "aborted_copies")
+    was_undecided = undecided.distinct().withColumn("was_undecided", F.lit(True))
     rows = (
-        match.sends.where(IS_ACKNOWLEDGED)
-        .join(missing.hint("merge"), ID)
+        _select_rows(match)
         .join(F.broadcast(make_local_frame(spark, logs, _LOGS)), ["topic", "partition"], "left")
+        .join(was_undecided, "sent_ms", "left")
         .transform(lambda rows: _add_holders(rows, match))
     )
+    is_displaced = f"""(holder_high != hash_high OR is_final AND offset >= log_end)
+        AND (sent_ms < {moments.begun_ms}) IS NOT TRUE"""
+    rows = rows.where(f"copies = 0 OR {is_displaced}")
     conditions = _list_conditions(match, moments, earlier, are_all_whole=are_all_whole)
     cases = " ".join(f"WHEN {sql} THEN {_RANKS[state]}" for state, sql in conditions.items())
     # Of several acknowledged rows with one id, the one that proves least decides.
     sends = rows.groupBy(ID).agg(
         F.expr(f"min(CASE {cases} END) AS rank"),
+        F.expr(f"any({_format_is_before_cut(moments)}) AS is_before_cut"),
         F.expr(f"min(struct({LOCATOR} AS locator, line, {_CAUSE} AS cause)) AS first"),
     )
     state = F.get(F.array(*(F.lit(state.value) for state in SendState)), "rank")
-    return _doubt_spelling(match, sends.select(*ID, state.alias("state"), "first.*"))
+    is_removable = F.expr(f"is_before_cut AND rank > {_RANKS[SendState.BEFORE_TOPIC]}")
+    return sends.select(*ID, state.alias("state"), is_removable.alias("is_removable"), "first.*")
 
 
-def _doubt_spelling(match: SendMatch, missing: DataFrame) -> DataFrame:
-    """Without offsets, another spelling shows only in the counts: each such send leaves one record without a send.
+def _select_rows(match: SendMatch) -> DataFrame:
+    """Returns the acknowledged rows of the ids without a record, and the last one of an id with too few records.
 
-    A topic with more of these records than missing sends has other writers, so its count says nothing.
+    An earlier row of such an id is no loss, because a later one has sent it again.
     """
-    unlisted_count = match.count("other_records")
-    if not 0 < unlisted_count <= match.count("missing"):
-        return missing
-    missing = keep_rows(missing)
-    is_unexplained = F.expr(f"state = '{SendState.LOST}' AND cause = '{SendCause.NOT_IN_LOG}'")
-    if missing.where(is_unexplained).count() > unlisted_count:
-        return missing
-    doubted = F.when(is_unexplained, SendState.MAYBE_OTHER_SPELLING.value)
-    return missing.withColumn("state", doubted.otherwise(F.col("state")))
+    is_wanted = f"({IS_MISSING}) OR ({LACKS_COPIES})" if match.may_lack_copies else IS_MISSING
+    ids = match.ids.selectExpr(
+        "*", f"any(NOT ({HAS_ROW}) AND copies > 0) OVER (PARTITION BY hash_high) AS has_alike"
+    )
+    ids = ids.where(is_wanted).select(*ID, "copies", "open_copies", "aborted_copies", "has_alike")
+    rows = match.sends.where(IS_ACKNOWLEDGED).join(ids.hint("merge"), ID)
+    if not match.may_lack_copies:
+        return rows
+    later_rows = (
+        f"count(*) OVER (PARTITION BY {', '.join(ID)} ORDER BY sent_ms DESC, line DESC) - 1"
+    )
+    return rows.selectExpr("*", f"{later_rows} AS later_rows").where("copies = 0 OR later_rows = 0")
 
 
 def _describe_log(
@@ -100,7 +123,8 @@ def _add_holders(rows: DataFrame, match: SendMatch) -> DataFrame:
         return rows.selectExpr(
             "*",
             *(f"false AS {name}" for name in ("holds_tombstone", "holds_no_id", "holds_unlisted")),
-            "bigint(NULL) AS holder_ms",
+            "boolean(NULL) AS holds_record",
+            *(f"bigint(NULL) AS {name}" for name in ("holder_ms", "holder_high")),
         )
     offsets = keep_rows(rows.where("offset < log_end").select("offset"))
     held = match.records.read_candidates(offsets).join(rows.select(place), place, "left_semi")
@@ -115,10 +139,12 @@ def _add_holders(rows: DataFrame, match: SendMatch) -> DataFrame:
         held.join(listed.hint("merge"), ID, "left")
         .groupBy(place)
         .agg(
+            F.expr("true AS holds_record"),
             F.expr("any(hash_high IS NULL AND is_tombstone) AS holds_tombstone"),
             F.expr("any(hash_high IS NULL AND NOT is_tombstone) AS holds_no_id"),
             F.expr("any(hash_high IS NOT NULL AND outcome IS NULL) AS holds_unlisted"),
             F.expr(f"min(if({is_told_here}, sent_ms, NULL)) AS holder_ms"),
+            F.expr("min(hash_high) AS holder_high"),
         )
     )
     return rows.join(holders, place, "left")
@@ -146,6 +172,11 @@ def _find_relay_position(match: SendMatch, moments: SendMoments) -> int:
     return last_arrived_ms if backlog.isEmpty() else NEVER
 
 
+def _format_is_before_cut(moments: SendMoments) -> str:
+    """Such a send has no offset, and retention or the cleaner has removed records of its time."""
+    return f"(offset IS NULL AND {moments.clear_ms != NEVER} AND (sent_ms > {moments.clear_ms}) IS NOT TRUE)"
+
+
 def _list_conditions(
     match: SendMatch, moments: SendMoments, earlier: EarlierRun, *, are_all_whole: bool
 ) -> dict[SendState, str]:
@@ -153,28 +184,37 @@ def _list_conditions(
     records = match.records
     logs = records.logs
     is_outbox_row = _format_is_outbox_row(match)
+    # Stopped brokers have all that they have acknowledged before another send.
+    stopped_ms = NEVER
+    if all(log.is_final for log in logs):
+        stopped_ms = max(match.list_times("last_arrived_ms"), default=NEVER)
     is_due = f"""(
         offset < replicated_end AND (sent_ms > {moments.latest_ms}) IS NOT TRUE
         OR sent_ms <= {moments.due_ms}
+        OR sent_ms < {stopped_ms} AND NOT {is_outbox_row}
         OR {moments.is_table_due} AND (sent_ms IS NOT NULL OR NOT {is_outbox_row})) IS TRUE"""
     # A log that still grows will pass the offset of a send, and a later run can then decide it.
     is_undated = f"""NOT {is_due} AND if(sent_ms IS NULL,
-        offset IS NULL OR is_final IS NOT FALSE, {not match.source.has_time_zone})"""
-    may_be_removed = f"""if(offset IS NULL,
-        {moments.clear_ms != NEVER} AND (sent_ms > {moments.clear_ms}) IS NOT TRUE, offset < log_start)"""
+        offset IS NULL OR is_final IS NOT FALSE, {moments.has_wrong_times or not match.source.has_time_zone})"""
+    is_before_cut = _format_is_before_cut(moments)
+    # The cleaner never puts another record at an offset.
+    is_offset_gone = "offset < log_start AND holds_record IS NULL"
+    was_seen = f"sent_ms <= {moments.seen_ms} AND was_undecided IS NULL"
     decided = find_decided_times(earlier)
     was_decided = f"""offset >= decided_start AND offset < decided_end
         OR sent_ms >= {decided.start} AND sent_ms < {decided.stop}"""
     may_be_recreated = any(log.created_ms != NEVER for log in logs)
     has_matched = match.count("matched") > 0 or has_ever_matched(earlier)
     return {
+        SendState.MAYBE_SAME_ID: "copies > 0",
         SendState.BEYOND_END: f"""open_copies = 0 AND offset >= log_end AND NOT is_final
             AND sent_ms <= {moments.probably_due_ms}""",
         SendState.PENDING: f"""open_copies > 0 OR offset >= replicated_end AND NOT is_final
             OR NOT {is_due} AND NOT ({is_undated}) AND coalesce(sent_ms, {ALWAYS}) > {moments.probably_due_ms}""",
-        SendState.CONFIRMED: f"{may_be_removed} AND ({was_decided})",
-        SendState.UNDATED_AND_CUT: f"{may_be_removed} AND offset IS NULL AND (sent_ms IS NULL OR {is_undated})",
-        SendState.MAYBE_REMOVED: may_be_removed,
+        SendState.CONFIRMED: f"""({is_before_cut} OR offset < log_start OR sent_ms < {moments.begun_ms})
+            AND ({was_decided}) AND was_undecided IS NULL""",
+        SendState.UNDATED_AND_CUT: f"{is_before_cut} AND (sent_ms IS NULL OR {is_undated})",
+        SendState.MAYBE_REMOVED: f"{is_offset_gone} OR {is_before_cut} AND {was_seen}",
         SendState.BEFORE_TOPIC: f"aborted_copies = 0 AND sent_ms < {moments.before_topic_ms}",
         SendState.NOT_WHOLE: f"if(offset IS NULL, {not are_all_whole}, is_whole IS NOT TRUE)",
         SendState.UNDECODED: f"if(offset IS NULL, {records.undecoded is not None}, holds_no_id)",
@@ -184,9 +224,9 @@ def _list_conditions(
         SendState.UNMATCHED: f"{not has_matched}",
         SendState.UNDATED: is_undated,
         SendState.COPIED_EARLY: f"NOT {is_due}",
-        SendState.MAYBE_FORMER_TOPIC: f"""aborted_copies = 0
+        SendState.MAYBE_FORMER_TOPIC: f"""aborted_copies = 0 AND NOT has_alike
             AND coalesce(sent_ms < {moments.begun_ms}, {may_be_recreated})""",
-        SendState.WAITING: f"{is_outbox_row} AND sent_ms >= {_find_relay_position(match, moments)}",
-        SendState.MAYBE_OTHER_SPELLING: "aborted_copies = 0 AND holds_unlisted",
+        SendState.WAITING: f"{is_outbox_row} AND NOT has_alike AND sent_ms >= {_find_relay_position(match, moments)}",
+        SendState.MAYBE_OTHER_SPELLING: "aborted_copies = 0 AND (has_alike OR holds_unlisted)",
         SendState.LOST: "true",
     }

@@ -28,6 +28,7 @@ from pipeline.storage.tables.spark_reader import make_local_frame
 ID = ["hash_high", "hash_low"]
 IS_ACKNOWLEDGED = f"outcome = '{SendOutcome.ACKNOWLEDGED}'"
 IS_MISSING = "acknowledged_rows > 0 AND copies = 0"
+LACKS_COPIES = "acknowledged_rows > copies AND copies > 0 AND open_copies = 0"
 IS_REPEATED = "acknowledged_rows + unknown_rows > 0 AND certain_copies > 1"
 IS_FAILED_BUT_READABLE = (
     "acknowledged_rows + unknown_rows = 0 AND failed_rows > 0 AND certain_copies > 0"
@@ -37,30 +38,33 @@ _OF_ID = {
     "acknowledged_rows": f"count_if({IS_ACKNOWLEDGED})",
     "unknown_rows": f"count_if(outcome = '{SendOutcome.UNKNOWN}')",
     "failed_rows": f"count_if(outcome = '{SendOutcome.FAILED}')",
+    "placed_rows": "count(told_offset)",
     "first_ms": f"min(if({IS_ACKNOWLEDGED}, sent_ms, NULL))",
     "last_ms": "max(sent_ms)",
     "copies": "count_if(is_readable)",
     "certain_copies": "count_if(is_certain)",
     "open_copies": "count_if(is_open)",
     "aborted_copies": "count_if(is_aborted)",
+    "new_copies": "count_if(is_new AND (is_readable OR is_open))",
     "copy_log": "min(if(is_readable, log, NULL))",
     "copy_offset": "min(if(is_readable, offset, NULL))",
 }
 """The last two are the place of its record if it has exactly one."""
-_HAS_ROW = "acknowledged_rows + unknown_rows + failed_rows > 0"
+HAS_ROW = "acknowledged_rows + unknown_rows + failed_rows > 0"
 _HAS_ARRIVED = "acknowledged_rows > 0 AND copies > 0"
 _TOTALS = {
     "arrived": f"count_if({_HAS_ARRIVED})",
     "missing": f"count_if({IS_MISSING})",
-    "unacknowledged": f"count_if({_HAS_ROW} AND acknowledged_rows = 0 AND copies > 0)",
-    "dropped": f"count_if({_HAS_ROW} AND acknowledged_rows = 0 AND copies = 0)",
+    "unacknowledged": f"count_if({HAS_ROW} AND acknowledged_rows = 0 AND copies > 0)",
+    "dropped": f"count_if({HAS_ROW} AND acknowledged_rows = 0 AND copies = 0)",
     "repeated": f"count_if({IS_REPEATED})",
-    "further_copies": f"sum(if({IS_REPEATED}, certain_copies - 2, 0))",
+    "lacking_copies": f"count_if({LACKS_COPIES})",
     "failed_but_readable": f"count_if({IS_FAILED_BUT_READABLE})",
     "shared": "count_if(acknowledged_rows > 1 AND copies > 1)",
-    "matched": f"count_if({_HAS_ROW} AND copies + open_copies + aborted_copies > 0)",
-    "own_records": f"sum(if({_HAS_ROW}, copies, 0))",
-    "other_records": f"sum(if({_HAS_ROW}, 0, copies))",
+    "matched": f"count_if({HAS_ROW} AND copies + open_copies + aborted_copies > 0)",
+    "own_records": f"sum(if({HAS_ROW}, copies, 0))",
+    "other_records": f"sum(if({HAS_ROW}, 0, copies))",
+    "new_other_records": f"sum(if({HAS_ROW}, 0, new_copies))",
     "first_arrived_ms": "min(if(copies > 0, first_ms, NULL))",
     "last_arrived_ms": "max(if(copies > 0, first_ms, NULL))",
     "last_ms": "max(last_ms)",
@@ -77,9 +81,10 @@ class IdTotals(NamedTuple):
     Attributes:
         unacknowledged: The sends that are readable although they timed out or failed.
         dropped: Those that are not.
-        further_copies: The records of the repeated sends after the second of each.
+        lacking_copies: Ids with a record, but with more acknowledged rows.
         shared: Ids with several acknowledged rows and several records.
         matched: Sends with a record, even an aborted one.
+        new_other_records: The records of no send, also open ones, after those that the earlier run has decided.
         last_ms: The time of the newest row.
         first_offset, last_offset: Those of the sends that have arrived. The first was sent at `first_offset_ms`.
     """
@@ -90,12 +95,13 @@ class IdTotals(NamedTuple):
     unacknowledged: int
     dropped: int
     repeated: int
-    further_copies: int
+    lacking_copies: int
     failed_but_readable: int
     shared: int
     matched: int
     own_records: int
     other_records: int
+    new_other_records: int
     first_arrived_ms: int | None
     last_arrived_ms: int | None
     last_ms: int | None
@@ -164,13 +170,14 @@ class SendMatch:
             lacks_id,
             ~is_own & F.lower("topic").isin([topic.lower() for topic in entry.output_topics]),
         )
-        ((arrived_count, other_count, row_count, *uncompared),) = sifted.select(
+        ((arrived_count, other_count, new_count, row_count, *uncompared),) = sifted.select(
             F.sum("dropped_sends"),
             F.sum("dropped_others"),
+            F.sum("dropped_new_others"),
             *(F.count_if(F.expr(IS_SEND) & is_kind) for is_kind in kinds),
             F.min(F.when(F.expr(IS_SEND) & lacks_id, F.col("line"))),
         ).collect()
-        dropped = _total_dropped(arrived_count or 0, other_count or 0)
+        dropped = _total_dropped(arrived_count or 0, other_count or 0, new_count or 0)
         self.row_totals = RowTotals(row_count + dropped.arrived, *uncompared)
         self.totals = [*_collect_totals(self.ids), dropped]
 
@@ -179,6 +186,13 @@ class SendMatch:
         """The `topic`, `partition` and `replica_id` of each `log`."""
         rows = [(number, *log.key, log.replica_id) for number, log in enumerate(self.records.logs)]
         return F.broadcast(make_local_frame(self.sends.sparkSession, rows, _LOGS))
+
+    @property
+    def may_lack_copies(self) -> bool:
+        """Whether offsets can show that one of several events with the same id is missing."""
+        assert self.entry.sent
+        has_offsets = "offset" in self.entry.sent.columns
+        return has_offsets and not self.entry.deduplicates and self.count("lacking_copies") > 0
 
     def read_candidates(self, wanted: DataFrame) -> DataFrame:
         """Returns at least the rows with some values, even those that the sieve has dropped."""
@@ -196,16 +210,16 @@ class SendMatch:
 
 def join_ids(sends: DataFrame, records: DataFrame) -> DataFrame:
     """A full outer join that counts both sides. As a union with one aggregate, it needs no sort."""
-    sides = sends.select(*ID, "outcome", "sent_ms").unionByName(
+    sides = sends.selectExpr(*ID, "outcome", "sent_ms", "offset AS told_offset").unionByName(
         records.where("hash_high IS NOT NULL"), allowMissingColumns=True
     )
     return sides.groupBy(ID).agg(*(F.expr(sql).alias(name) for name, sql in _OF_ID.items()))
 
 
-def _total_dropped(arrived_count: int, other_count: int) -> IdTotals:
+def _total_dropped(arrived_count: int, other_count: int, new_other_count: int) -> IdTotals:
     """They set no first or last time or offset, because the sieve keeps those ids."""
     counts = dict.fromkeys(("arrived", "matched", "own_records"), arrived_count)
-    counts["other_records"] = other_count
+    counts |= {"other_records": other_count, "new_other_records": new_other_count}
     columns: dict[str, Any] = {
         name: None if name.startswith(("first_", "last_")) else counts.get(name, 0)
         for name in _TOTALS

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
@@ -11,7 +13,7 @@ from pipeline.applications.delivery.aborted_outputs import (
     join_ranges,
 )
 from pipeline.applications.sends.matching import ID, SendMatch
-from pipeline.applications.sends.nights import count_at
+from pipeline.applications.sends.nights import IS_PROVEN, count_at
 from pipeline.applications.sends.states import SendState
 from pipeline.model.delivery import AbortedOutput
 from pipeline.silver.run import ActiveRun
@@ -22,6 +24,15 @@ from schemas.sends import MISSING_SEND, UNPROVEN_CAUSES, SendCause
 LISTED_STATES = (SendState.LOST, *(SendState(cause.value) for cause in UNPROVEN_CAUSES))
 _IS_LOST = f"state = '{SendState.LOST}'"
 _KEY = ["locator", "is_lost"]
+
+
+class MissingCounts(NamedTuple):
+    """`excused_count` is the number of candidates for a loss that may have arrived."""
+
+    lost_count: int
+    excused_count: int
+    awaited_count: int
+    waiting_since_ms: int | None
 
 
 def find_aborted_copies(match: SendMatch, missing: DataFrame) -> DataFrame:
@@ -61,13 +72,13 @@ def list_aborted_outputs(
 def tabulate_missing(
     match: SendMatch, missing: DataFrame, copies: DataFrame, carried: DataFrame | None
 ) -> DataFrame:
-    """Takes the rows of `judge_missing`, `find_aborted_copies` and `carry_losses`."""
+    """Takes the rows of `excuse_removed`, `find_aborted_copies` and `carry_losses`."""
     rows = _group_by_locator(missing.join(copies, ID, "left"))
     rows = rows.selectExpr(
         "*", "found_count AS send_count", "string(NULL) AS origin", "0L AS other_count"
     )
     if carried is not None:
-        rows = _add_carried(rows, carried.withColumn("is_lost", F.lit(True)))
+        rows = _add_carried(rows, carried.withColumn("is_lost", F.expr(IS_PROVEN)))
     rows = keep_rows(rows)
     rows = rows.join(count_at(match, rows), "locator", "left")
     # The losses that a run finds anew are a new finding, so that a suppression of earlier ones does not cover them.
@@ -89,7 +100,29 @@ def tabulate_missing(
         "first_line",
         "last_line",
         "aborted_records",
+        "excused_count",
     ).select(*MISSING_SEND.names)
+
+
+def count_missing(missing: DataFrame) -> MissingCounts:
+    """Takes the rows of `tabulate_missing`."""
+    findings = (
+        missing.where("send_count > 0")
+        .groupBy("cause", "origin", "topic")
+        .agg(
+            F.sum("send_count").alias("send_count"),
+            F.max("excused_count").alias("excused_count"),
+            F.min("sent_ms").alias("first_ms"),
+        )
+    )
+    is_waiting = f"cause = '{SendCause.WAITING}'"
+    (counts,) = findings.selectExpr(
+        f"coalesce(sum(if({IS_PROVEN}, send_count - excused_count, 0)), 0)",
+        "coalesce(sum(excused_count), 0)",
+        f"coalesce(sum(if({is_waiting} OR cause = '{SendCause.PENDING}', send_count, 0)), 0)",
+        f"min(if({is_waiting}, first_ms, NULL))",
+    ).collect()
+    return MissingCounts(*counts)
 
 
 def _group_by_locator(missing: DataFrame) -> DataFrame:
@@ -105,6 +138,7 @@ def _group_by_locator(missing: DataFrame) -> DataFrame:
         .agg(
             F.expr(f"{cause} AS cause"),
             F.count("*").alias("found_count"),
+            F.max("excused_count").alias("excused_count"),
             F.min("line").alias("first_line"),
             F.max("line").alias("last_line"),
             F.array_sort(F.collect_list(aborted)).alias("aborted_records"),
@@ -119,11 +153,12 @@ def _add_carried(found: DataFrame, carried: DataFrame) -> DataFrame:
         .join(carried.alias("carried"), _KEY, "full")
         .selectExpr(
             *_KEY,
-            "coalesce(carried.cause, found.cause) AS cause",
+            "if(is_lost, coalesce(carried.cause, found.cause), coalesce(found.cause, carried.cause)) AS cause",
             "carried.origin",
             "coalesce(found_count, 0) AS found_count",
             "greatest(found.send_count, carried.send_count) AS send_count",
             "coalesce(carried.other_count, 0) AS other_count",
+            "coalesce(carried.excused_count, found.excused_count) AS excused_count",
             "first_line",
             "last_line",
             "if(size(found.aborted_records) >= coalesce(carried.send_count, 0), found.aborted_records, "

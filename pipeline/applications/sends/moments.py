@@ -9,8 +9,12 @@ All results are in the clock of the source. If its times have no zone, each boun
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
 from typing import NamedTuple
 
+from pipeline.applications.delivery import accounting
+from pipeline.applications.delivery.accounting import RemovedOffsets
 from pipeline.applications.delivery.due.logs import Log, PipelineLogs
 from pipeline.applications.delivery.due.timeline import choose_moments
 from pipeline.applications.delivery.earlier import EarlierRun
@@ -23,22 +27,28 @@ class SendMoments(NamedTuple):
     """The bounds for the time of a send.
 
     Attributes:
-        before_topic_ms: An older send is not expected in the topics.
+        before_topic_ms: An older send precedes the creation of a topic.
         begun_ms: From this time on, a send was certainly meant for the present topics.
         clear_ms: Retention and compaction have left the record of each later send.
+        removed: The removed offsets that can have held a send which no earlier run has decided.
+        seen_ms: The earlier run has decided each send up to this time, or has stored it as missing.
         due_ms: The copy certainly has the record of each send up to this time.
         probably_due_ms: It has those up to this time, unless some logs were copied early.
         latest_ms: A later send is newer than the copy, whatever its offset.
         is_table_due: The whole source was written before `due_ms`.
+        has_wrong_times: A send that is later than `latest_ms` has arrived.
     """
 
     before_topic_ms: int
     begun_ms: int
     clear_ms: int
+    removed: Sequence[RemovedOffsets]
+    seen_ms: int
     due_ms: int
     probably_due_ms: int
     latest_ms: int
     is_table_due: bool
+    has_wrong_times: bool
 
 
 def find_moments(match: SendMatch, all_logs: PipelineLogs, earlier: EarlierRun) -> SendMoments:
@@ -50,69 +60,100 @@ def find_moments(match: SendMatch, all_logs: PipelineLogs, earlier: EarlierRun) 
     ahead_ms, behind_ms = (
         (0, 0) if match.source.has_time_zone else (MAX_ZONE_AHEAD_MS, MAX_ZONE_BEHIND_MS)
     )
-    needs_starts = match.count("missing") or any(log.start for log in logs)
-    first_ms = _date_first_records(match, all_logs) if needs_starts else {}
-    cut_ms = max(
-        (
-            earlier.date_cut(log, all_logs.copied_ms, first_ms.get(log.replica_id))
-            for log in logs
-            if log.start
-        ),
-        default=NEVER,
-    )
+    margin_ms = entry.max_delay + skew_ms + ahead_ms
     moments = choose_moments(
         copied_ms=all_logs.copied_ms,
         reached_ms=min(log.reached_ms for log in logs),
         open_since_ms=ALWAYS,  # Its aborted and open records are read too.
-        cut_ms=cut_ms,
+        cut_ms=NEVER,
         delay_ms=entry.max_delay,
         skew_ms=skew_ms,
         is_exact=False,
     )
-    begun_ms = max(log.created_ms for log in logs)
-    if entry.starts != "earliest" and needs_starts:
-        begun_ms = max(
-            _date_topic(topic, logs, all_logs, first_ms) for topic in entry.output_topics
-        )
-    first_arrived_ms = min(match.list_times("first_arrived_ms"), default=ALWAYS)
     newest_ms = max(log.last_timestamp_ms or 0 for log in all_logs.facts.replicas)
+    latest_ms = max(newest_ms, all_logs.copied_ms) + margin_ms
+    has_wrong_times = max(match.list_times("last_arrived_ms"), default=NEVER) > latest_ms
+    removed = [
+        own._replace(until_ms=ALWAYS if has_wrong_times else own.until_ms + margin_ms)
+        for own in accounting.list_removed(
+            logs,
+            match.records.holes,
+            earlier,
+            copied_ms=all_logs.copied_ms,
+            date_first_records=partial(_date_first_records, match, all_logs),
+        )
+    ]
+    created_ms = begun_ms = max(log.created_ms for log in logs)
+    if entry.starts != "earliest" and (match.count("missing") or removed):
+        created_ms, begun_ms = _date_topics(match, all_logs, earlier)
+    first_arrived_ms = min(match.list_times("first_arrived_ms"), default=ALWAYS)
+    seen_ms = NEVER
+    if earlier.undecided_output_count is not None:
+        (row,) = earlier.all_inputs.values()
+        seen_ms = min(row.source_end_ms or NEVER, earlier.copied_ms + margin_ms)
     return SendMoments(
-        before_topic_ms=min(begun_ms - entry.max_delay - behind_ms, first_arrived_ms),
+        before_topic_ms=min(created_ms - entry.max_delay - behind_ms, first_arrived_ms),
         begun_ms=min(begun_ms + ahead_ms, first_arrived_ms),
-        clear_ms=NEVER if cut_ms == NEVER else moments.cut_ms + ahead_ms,
+        clear_ms=max((own.until_ms for own in removed), default=NEVER),
+        removed=accounting.leave_out_decided(removed, earlier.undecided_output_count),
+        seen_ms=seen_ms,
         due_ms=moments.proven_ms - behind_ms,
         probably_due_ms=moments.due_ms - behind_ms,
-        latest_ms=max(newest_ms, all_logs.copied_ms) + entry.max_delay + skew_ms + ahead_ms,
+        latest_ms=latest_ms,
         is_table_due=(entry.sent.before or match.source.written_ms or ALWAYS) <= moments.proven_ms,
+        has_wrong_times=has_wrong_times,
     )
 
 
-def _date_first_records(match: SendMatch, all_logs: PipelineLogs) -> dict[int, int]:
-    """Returns by replica id when the first kept record of each log was sent.
+def _date_first_records(
+    match: SendMatch, all_logs: PipelineLogs, logs: Sequence[Log]
+) -> dict[int, int]:
+    """Returns by replica id when the record at the start of each log was sent, where that is known.
 
     A record's timestamp may be the time of its event, long before it was sent. The first send that has arrived in the
     log shows by how much.
     """
-    logs = match.records.logs
-    first_writes = all_logs.find_first_writes(logs)
-    times = {replica_id: first.time_ms for replica_id, first in first_writes.items()}
+    writes = all_logs.find_first_writes(logs).values()
+    times = {
+        own.replica_id: own.time_ms for own in writes if own.is_reliable(match.entry.max_delay)
+    }
+    by_client = {own.replica_id for own in writes if not own.is_broker_time} & times.keys()
     arrivals = {
-        logs[total.log]._replace(start=total.first_offset): total.first_offset_ms
+        log._replace(start=total.first_offset): total.first_offset_ms
         for total in match.totals
         if total.log is not None and total.first_offset is not None and total.first_offset_ms
-        if total.first_offset >= logs[total.log].start
+        if (log := match.records.logs[total.log]).replica_id in by_client
     }
     stamps = all_logs.find_first_writes(arrivals)
     for log, sent_ms in arrivals.items():
-        if (stamp := stamps.get(log.replica_id)) and not stamp.is_broker_time:
+        if stamp := stamps.get(log.replica_id):
             times[log.replica_id] += max(sent_ms - stamp.time_ms, 0)
     return times
 
 
-def _date_topic(
-    topic: str, logs: list[Log], all_logs: PipelineLogs, first_ms: dict[int, int]
-) -> int:
-    """Returns a time at which a topic existed. Without the metadata log, only its first record shows that."""
+def _date_topics(match: SendMatch, all_logs: PipelineLogs, earlier: EarlierRun) -> tuple[int, int]:
+    """Returns when the newest of the topics was created, if that is known, and a time at which all of them existed.
+
+    Without the metadata log, only an earlier run and the first records show that a topic existed.
+    """
+    logs = match.records.logs
+    created = {topic: _date_creation(topic, logs, all_logs) for topic in match.entry.output_topics}
+    undated = [
+        log._replace(start=log.readable_start) for log in logs if created[log.topic] == NEVER
+    ]
+    first_ms = _date_first_records(match, all_logs, undated)
+    known_ms = [row.decided_end_ms or ALWAYS for row in earlier.all_inputs.values()]
+    existed: dict[str, int] = {}
+    for log in undated:
+        times = [existed.get(log.topic, all_logs.copied_ms), first_ms.get(log.replica_id, ALWAYS)]
+        if log.key in earlier.outputs:
+            times += [earlier.copied_ms, *known_ms]
+        existed[log.topic] = min(times)
+    return max(created.values()), max((created | existed).values())
+
+
+def _date_creation(topic: str, logs: Sequence[Log], all_logs: PipelineLogs) -> int:
+    """Returns `NEVER` unless the metadata log has the record that created the topic."""
     for history in all_logs.facts.plan.histories.values():
         created = history.live_topics.get(topic)
         if (
@@ -121,5 +162,4 @@ def _date_topic(
             and created.topic_id in {log.topic_id for log in logs}
         ):
             return created.timestamp_ms
-    times = (first_ms.get(log.replica_id, all_logs.copied_ms) for log in logs if log.topic == topic)
-    return min(times)
+    return NEVER

@@ -18,6 +18,7 @@ from pipeline.applications.sends.sources import LOCATOR
 from pipeline.applications.sends.states import SendState
 from schemas.sends import SendCause
 
+IS_PROVEN = f"cause IN {tuple(cause.value for cause in SendCause if cause.is_proven_loss)}"
 _IS_RECOGNISABLE = "(locator.sent_ms IS NOT NULL OR locator.offset IS NOT NULL)"
 _HAS_TAKEN_PLACE = "locator.sent_ms IS NULL AND copy_offset = locator.offset"
 """Without a time, a send has the same locator as the lost one whose offset it has taken."""
@@ -74,16 +75,21 @@ def count_at(match: SendMatch, locators: DataFrame) -> DataFrame:
 
 def carry_losses(match: SendMatch, stored: DataFrame) -> DataFrame:
     """Takes an earlier run's rows of `silver.missing_send`. Returns its losses, with the number that is left."""
-    proven = [cause.value for cause in SendCause if cause.is_proven_loss]
-    losses = stored.where(F.col("cause").isin(proven) & (F.col("send_count") > 0))
+    losses = stored.where(f"{IS_PROVEN} AND send_count > 0")
     losses = losses.withColumn("locator", F.expr(LOCATOR))
     repaired = "greatest(coalesce(arrived_count, 0) - other_count, 0)"
-    return losses.join(count_at(match, losses), "locator", "left").selectExpr(
+    left = losses.join(count_at(match, losses), "locator", "left").withColumn(
+        "send_count", F.expr(f"greatest(send_count - {repaired}, 0)")
+    )
+    # Candidates prove a loss only while they are more than may have been removed.
+    is_excused = "sum(send_count) OVER (PARTITION BY cause, origin, topic) <= excused_count"
+    return left.selectExpr(
         "locator",
         "cause",
         "origin",
-        f"greatest(send_count - {repaired}, 0) AS send_count",
+        f"if({is_excused}, 0, send_count) AS send_count",
         "other_count",
+        "coalesce(excused_count, 0) AS excused_count",
         "aborted_records",
     )
 
@@ -94,6 +100,8 @@ def keep_lost(missing: DataFrame, carried: DataFrame) -> DataFrame:
     is_same_send = "count(*) OVER (PARTITION BY locator) <= send_count"
     return (
         missing.join(counts, "locator", "left")
-        .withColumn("state", F.expr(f"if({is_same_send}, '{SendState.LOST}', state)"))
-        .drop("send_count")
+        .withColumn("was_lost", F.expr(f"({is_same_send}) IS TRUE"))
+        .withColumn("state", F.expr(f"if(was_lost, '{SendState.LOST}', state)"))
+        .withColumn("is_removable", F.expr("is_removable AND NOT was_lost"))
+        .drop("send_count", "was_lost")
     )

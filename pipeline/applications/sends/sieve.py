@@ -16,7 +16,7 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql.pandas.types import from_arrow_schema
 
-from pipeline.applications.records.events import EVENT
+from pipeline.applications.records.events import EVENT, Zone
 from pipeline.applications.records.parcels import Batches, take_batches, unpack_parcels
 from pipeline.applications.records.sieve import MAX_HELD_EVENTS
 from pipeline.applications.records.spellings import adopt_ids, find_mixed
@@ -26,10 +26,10 @@ from pipeline.bronze.ingest.shares import send_to_shares
 from pipeline.storage.arrow_arrays import build_batch
 from pipeline.wire.arrays import Array
 
-RECORD = pa.schema(
-    field for field in EVENT if field.name not in ("zone", "producer_epoch", "order_value")
+RECORD = pa.schema(field for field in EVENT if field.name not in ("producer_epoch", "order_value"))
+_DROPPED = pa.schema(
+    dict.fromkeys(("dropped_sends", "dropped_others", "dropped_new_others"), pa.int64())
 )
-_DROPPED = pa.schema({"dropped_sends": pa.int64(), "dropped_others": pa.int64()})
 _SIFTED = pa.unify_schemas([SEND, RECORD, _DROPPED])
 IS_SEND = "is_of_output IS NOT NULL"
 IS_RECORD = "reading IS NOT NULL"
@@ -85,7 +85,9 @@ def drop_plain_ids(events: Batches) -> Batches:
     is_kept = ~(is_arrived | is_other)
     yield from sends.filter(is_kept[send_ids]).to_batches()
     yield from records.filter(is_kept[record_ids]).to_batches()
-    yield pa.record_batch([[is_arrived.sum()], [is_other.sum()]], schema=_DROPPED)
+    is_new = records["zone"].fill_null(Zone.EARLIER).to_numpy() != Zone.EARLIER
+    counts = is_arrived.sum(), is_other.sum(), is_other[record_ids[is_new]].sum()
+    yield pa.record_batch([[count] for count in counts], schema=_DROPPED)
 
 
 def _index_rows(ids: Array, id_count: int) -> tuple[Array, Array]:

@@ -10,6 +10,8 @@ from schemas.delivery import DeliveryObstacle, InputCount
 class SendState(StrEnum):
     """A send gets the first state that fits. `judgement.py` has the conditions."""
 
+    MAYBE_SAME_ID = "maybe_same_id"
+    """Its id has a record, but that of an earlier row. Its own offset holds another send."""
     PENDING = "pending"
     """It is too new for the copy, in an open transaction, or above the high watermark of a running broker."""
     BEYOND_END = "beyond_end"
@@ -19,8 +21,9 @@ class SendState(StrEnum):
     UNDATED_AND_CUT = "undated_and_cut"
     """Records were removed from a topic, and nothing shows whether the send is that old."""
     MAYBE_REMOVED = "maybe_removed"
+    """Its offset is gone, or an offset that can have held it. `excused_sends.py` decides the latter."""
     BEFORE_TOPIC = "before_topic"
-    """It is more than `max_delay` older than its topic."""
+    """It is more than `max_delay` older than the creation of its topic."""
     NOT_WHOLE = "not_whole"
     """The copy may lack a part of a log that it can be in."""
     UNDECODED = "undecoded"
@@ -37,6 +40,7 @@ class SendState(StrEnum):
     COPIED_EARLY = "copied_early"
     """It is old enough, but a log may have been copied before it was sent."""
     MAYBE_FORMER_TOPIC = "maybe_former_topic"
+    """It is older than all that shows that its topic existed. Only the user can know whether it did."""
     WAITING = "waiting"
     """It is a row of an outbox, whose relay may only have stopped or be behind."""
     MAYBE_OTHER_SPELLING = "maybe_other_spelling"
@@ -52,6 +56,7 @@ _COUNTS = {
     SendState.PENDING: InputCount.PENDING,
     SendState.WAITING: InputCount.PENDING,
     SendState.CONFIRMED: InputCount.ARRIVED,
+    SendState.MAYBE_SAME_ID: InputCount.MISSING,
     SendState.UNDATED: InputCount.MISSING,
     SendState.MAYBE_FORMER_TOPIC: InputCount.MISSING,
     SendState.MAYBE_OTHER_SPELLING: InputCount.MISSING,
@@ -87,21 +92,16 @@ DOUBTS = {
     ),
     SendState.UNDATED_AND_CUT: (
         DeliveryObstacle.NOT_DUE,
-        f"nothing shows whether retention or compaction has removed them. {_NAME_TIME}",
+        f"nothing shows whether retention or compaction has removed them{{wrong_times}}. {_NAME_TIME}",
     ),
     SendState.UNDATED: (
         DeliveryObstacle.NOT_DUE,
-        f"nothing shows that they were sent before the copy. {_NAME_TIME}",
+        f"nothing shows that they were sent before the copy{{wrong_times}}. {_NAME_TIME}",
     ),
     SendState.COPIED_EARLY: (
         DeliveryObstacle.NOT_COPIED,
         "its logs may have been copied too early. Give the time of the copy with --copy-started, or audit the "
         "cluster itself",
-    ),
-    SendState.MAYBE_FORMER_TOPIC: (
-        DeliveryObstacle.AMBIGUOUS,
-        "they may have gone to a former topic of that name. If so, leave them out of the source. If the topic was "
-        "never created again, declare starts: earliest",
     ),
     SendState.MAYBE_OTHER_SPELLING: (
         DeliveryObstacle.AMBIGUOUS,

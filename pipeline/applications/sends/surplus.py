@@ -8,16 +8,27 @@ from pyspark.sql import functions as F
 from pipeline.applications.delivery.results import ranges
 from pipeline.applications.sends.matching import ID, IS_FAILED_BUT_READABLE, IS_REPEATED, SendMatch
 from pipeline.replay.log_coverage import ALWAYS
+from pipeline.storage.tables.kept_rows import keep_rows
 from schemas.gold import Effect
 
 
-def select_repeats(match: SendMatch) -> DataFrame:
-    """Returns `ranges.COLUMNS` for all records of each repeated send but the first."""
-    copies = _select_copies(match, IS_REPEATED)
+def find_repeats(match: SendMatch) -> tuple[DataFrame, int]:
+    """Returns `ranges.COLUMNS` for all records of each repeated send but the first, and how many are after the second.
+
+    If a send was acknowledged once, a record before all acknowledged offsets of its partition is not one of its copies.
+    It is older than the source, as after an earlier run of a producer that counts from 0 again.
+    """
+    first_told = match.sends.groupBy("topic", "partition").agg(F.min("offset").alias("first_told"))
+    is_told_once = "acknowledged_rows = 1 AND unknown_rows + failed_rows = 0 AND placed_rows = 1"
     number = F.row_number().over(Window.partitionBy(ID).orderBy("log", "offset"))
-    return _to_ranges(
-        match, copies.withColumn("number", number).where("number > 1"), Effect.REPEATED
+    repeats = keep_rows(
+        _select_copies(match, IS_REPEATED)
+        .join(F.broadcast(first_told), ["topic", "partition"], "left")
+        .where(f"NOT ({is_told_once}) OR offset >= first_told")
+        .withColumn("number", number)
+        .where("number > 1")
     )
+    return _to_ranges(match, repeats, Effect.REPEATED), repeats.where("number > 2").count()
 
 
 def select_failed(match: SendMatch) -> DataFrame:

@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
+from pipeline.applications.delivery.accounting import Holes
 from pipeline.applications.delivery.due.logs import Log
+from pipeline.applications.delivery.earlier import EarlierRun
 from pipeline.applications.records.events import (
     OFFSETS,
     UNKNOWN_OUTCOME,
     DeliveryRule,
     Reading,
+    Zone,
     is_in_tombstone,
     read_events,
 )
@@ -25,12 +28,15 @@ from pipeline.applications.records.matching import count_tasks, read_transaction
 from pipeline.applications.records.parcels import Batches, pack_events, unpack_candidates
 from pipeline.applications.records.request import LogWindow
 from pipeline.applications.sends.sieve import RECORD
+from pipeline.model.keys import Partition
 from pipeline.model.query import Span
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.tables.kept_rows import keep_records
 from pipeline.storage.tables.spark_reader import make_local_frame
 
+_PARTS = 3
+"""A log is read as its unbroken part, the compacted part that the earlier run has seen, and the other one."""
 _READINGS = "reading int, log int, is_compacted boolean, stable_end bigint"
 
 
@@ -38,6 +44,7 @@ class PackedRecords(NamedTuple):
     """Parcels of `RECORD` for `task_count` tasks, and the rows of `silver.partition_txn` of their logs."""
 
     logs: Sequence[Log]
+    readings: Sequence[Reading]
     parcels: DataFrame
     task_count: int
     transactions: DataFrame
@@ -55,6 +62,7 @@ class TopicRecords(NamedTuple):
             committed.
         read_candidates: Takes a column `offset`. It returns such rows for at least all records at these offsets, even
             for those that the sieve has dropped.
+        holes: What the cleaner has removed from each partition.
         transactions: Their rows of `silver.partition_txn`.
         undecoded: Says which records have an id that cannot be read, if any.
         has_tombstones: Some records have no value, and the id is in the value.
@@ -63,6 +71,7 @@ class TopicRecords(NamedTuple):
     logs: list[Log]
     rows: DataFrame
     read_candidates: Callable[[DataFrame], DataFrame]
+    holes: Mapping[Partition, Holes]
     transactions: DataFrame
     undecoded: str | None
     has_tombstones: bool
@@ -81,9 +90,16 @@ class _Sign(NamedTuple):
 
 
 def read_topic_records(
-    run: ActiveRun, entry: DeclaredApplication, logs: Sequence[Log], hash_key: bytes
+    run: ActiveRun,
+    entry: DeclaredApplication,
+    logs: Sequence[Log],
+    earlier: EarlierRun,
+    hash_key: bytes,
 ) -> PackedRecords:
-    """Reads the payloads now. Reading `n` is the unbroken part of log `n`, and the later ones are compacted parts."""
+    """Reads the payloads now. Reading `n` is the unbroken part of log `n`, and the later ones are compacted parts.
+
+    The offsets of a reading that are due are those after the last send that the earlier run has seen.
+    """
     assert entry.by
     rule = DeliveryRule(
         bounds=(1, 1),
@@ -93,11 +109,20 @@ def read_topic_records(
         has_sends=True,
     )
     parts = [(log, range(log.start, log.end)) for log in logs]
-    parts += [(log, range(log.readable_start, log.start)) for log in logs]
+    borders = [min(max(earlier.get_seen_end(log), log.readable_start), log.start) for log in logs]
+    parts += [(log, range(log.readable_start, border)) for log, border in zip(logs, borders)]
+    parts += [(log, range(border, log.start)) for log, border in zip(logs, borders)]
+    new_starts = {key: state.due_offset for key, state in earlier.outputs.items()}
     readings = [
         Reading(
             number,
-            LogWindow(log.replica_id, *log.key, read=offsets, due=offsets, by=entry.by.output),
+            LogWindow(
+                log.replica_id,
+                *log.key,
+                read=offsets,
+                due=range(new_starts.get(log.key, 0), log.end),
+                by=entry.by.output,
+            ),
             rule,
             rule_number=0,
             is_target=False,  # Only inputs give events for aborted records.
@@ -110,7 +135,7 @@ def read_topic_records(
     task_count = count_tasks(run, readings, sum(len(offsets) for _, offsets in parts))
     read = partial(_read_events, decoders, hash_key)
     parcels = pack_events(share_logs(run, readings, transactions), read, task_count)
-    return PackedRecords(logs, keep_records(parcels), task_count, transactions)
+    return PackedRecords(logs, readings, keep_records(parcels), task_count, transactions)
 
 
 def describe_topic_records(
@@ -123,8 +148,10 @@ def describe_topic_records(
     if not is_in_tombstone(entry.by.output):
         lacks_id += " OR is_tombstone"
     signs = _collect_signs(events.where(f"({lacks_id}) AND is_aborted IS NOT TRUE"))
+    present_logs = _apply_signs(run, logs, signs)
     return TopicRecords(
-        logs=_apply_signs(run, logs, signs),
+        logs=present_logs,
+        holes=_count_holes(packed, present_logs, signs),
         rows=_describe_records(events, logs, lacks_id),
         read_candidates=lambda offsets: _describe_records(
             unpack_candidates(packed.parcels, RECORD, offsets), logs, lacks_id
@@ -174,6 +201,23 @@ def _apply_signs(run: ActiveRun, logs: Sequence[Log], signs: Sequence[_Sign]) ->
     ]
 
 
+def _count_holes(
+    packed: PackedRecords, present_logs: Sequence[Log], signs: Sequence[_Sign]
+) -> dict[Partition, Holes]:
+    """If a log starts later than in the copy, its unbroken part has got holes since the headers were read."""
+    unread = {reading.number: len(reading.window.read) for reading in packed.readings}
+    for sign in signs:
+        if sign.is_count and sign.remark == OFFSETS:
+            unread[sign.reading] -= sign.weight
+    holes = {}
+    for number, (log, present) in enumerate(zip(packed.logs, present_logs, strict=True)):
+        new_count, seen_count, unseen_count = (
+            max(unread[number + part * len(present_logs)], 0) for part in range(_PARTS)
+        )
+        holes[log.key] = Holes(seen_count, unseen_count + new_count * (present.start > log.start))
+    return holes
+
+
 def _describe_undecoded(logs: Sequence[Log], signs: Sequence[_Sign]) -> str | None:
     undecoded = [sign for sign in signs if not (sign.is_count or sign.is_tombstone)]
     if not undecoded:
@@ -186,7 +230,7 @@ def _describe_undecoded(logs: Sequence[Log], signs: Sequence[_Sign]) -> str | No
 def _describe_records(events: DataFrame, logs: Sequence[Log], lacks_id: str) -> DataFrame:
     readings = [
         (number, number % len(logs), number >= len(logs), log.stable_end)
-        for number, log in enumerate([*logs, *logs])
+        for number, log in enumerate(_PARTS * list(logs))
     ]
     bounds = F.broadcast(make_local_frame(events.sparkSession, readings, _READINGS))
     return (
@@ -200,6 +244,7 @@ def _describe_records(events: DataFrame, logs: Sequence[Log], lacks_id: str) -> 
             f"if({lacks_id}, NULL, hash_high) AS hash_high",
             f"if({lacks_id}, NULL, hash_low) AS hash_low",
             "NOT is_aborted AS is_readable",
+            f"zone != {Zone.EARLIER} AS is_new",
             "NOT (is_aborted OR is_tombstone OR is_compacted AND is_transactional) AS is_certain",
             # After the first open transaction, an aborted record may still be sent again in an open one.
             "is_aborted AND offset >= stable_end AS is_open",

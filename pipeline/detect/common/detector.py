@@ -100,6 +100,7 @@ class DoubtRule(Enum):
     PASSED_RECORDS = auto()
     DELETED_INPUT = auto()
     LONG_PAUSE = auto()
+    MISSING_RECORDS = auto()
     UNHEALTHY_LOG = auto()
     UNCONFIRMED_REPAIR = auto()
 

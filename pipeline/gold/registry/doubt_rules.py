@@ -13,11 +13,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from pipeline.applications.classes import SKIPPED_DELETED_INPUT
-from pipeline.applications.detectors import delivery
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.detect.common.detector import DoubtRule
 from pipeline.gold.certainty.advice import advise_settling
 from pipeline.gold.registry.detectors import get_class
+from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CONSISTENT_WITH, CRITICAL, MAJOR, PROVEN, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
@@ -28,9 +28,17 @@ from pipeline.settings.applications import (
 )
 from schemas import gold
 
-_MAY_LACK_ROWS = (
-    "the table of {group} may have lost rows that had arrived. See finding {id}, and accept it if that is intended or "
-    "repaired"
+_EXCUSES = {
+    Assumption.NO_DEAD_LETTER,
+    Assumption.KEEPS_DELETED_KEYS,
+    Assumption.NO_UNSEEN_TOMBSTONE,
+    Assumption.NO_NEWER_ROW,
+    Assumption.IS_NEW_CHANGE,
+    Assumption.HIGHEST_VERSION_WAS_NEWEST,
+}
+"""A correct pipeline can get such findings each night, and the logs show the letter or the change behind them."""
+_STOPPED_SOURCE = (
+    "nothing checks the newer sends of {group}, because its source has stopped. See finding {id}"
 )
 _DOUBTS = {
     DoubtRule.OTHER_COUNT: (
@@ -48,6 +56,11 @@ _DOUBTS = {
     DoubtRule.LONG_PAUSE: (
         DoubtKind.UNPROVEN_STALL,
         "records of {topic} seem to have waited for {group} for longer than its max_pause. See finding {id}",
+    ),
+    DoubtRule.MISSING_RECORDS: (
+        DoubtKind.UNPROVEN_FAULT,
+        "the output of {group} lacks records, and nothing shows whether they are lost. See finding {id}, and accept "
+        "it if they are not, or are repaired",
     ),
     DoubtRule.UNHEALTHY_LOG: (
         DoubtKind.UNPROVEN_FAULT,
@@ -69,24 +82,23 @@ def apply_doubt_rules(
     `declarations` are those that the audit had, as its summary stores them.
     """
     by_group = group_rows(declarations, lambda entry: sanitise(name_stored_application(entry)))
-    doubts: dict[tuple[str | None, DoubtRule | None], Doubt] = {}
+    doubts: dict[tuple[str | None, DoubtRule], Doubt] = {}
     for finding in findings:
         rule = get_class(finding).gate.prevents_pass
         group = finding.group_id
         subject = group or finding.partition_name
-        if finding.status not in gold.CURRENT or (subject, rule) in doubts:
+        if rule is None or finding.status not in gold.CURRENT or (subject, rule) in doubts:
             continue
-        if finding.is_of(delivery.REMOVED):
-            message = _MAY_LACK_ROWS.format(group=group, id=finding.finding_id[:12])
-            doubts[subject, rule] = make_finding_doubt(DoubtKind.UNPROVEN_FAULT, message, finding)
         declared = map(read_stored_application, by_group[group] if group else ())
-        if rule and _holds(rule, finding, declared):
+        if _holds(rule, finding, declared):
             doubts[subject, rule] = _describe(rule, finding)
     return list(doubts.values())
 
 
 def _describe(rule: DoubtRule, finding: Finding) -> Doubt:
     kind, text = _DOUBTS[rule]
+    if Assumption.IS_ONLY_WRITER in finding.assumes:
+        text = _STOPPED_SOURCE
     group, topic, partition = finding.group_id, finding.topic, finding.partition
     message = text.format(group=group, topic=topic, partition=partition, id=finding.finding_id[:12])
     if rule is DoubtRule.UNHEALTHY_LOG:
@@ -121,5 +133,7 @@ def _holds(rule: DoubtRule, finding: Finding, declared: Iterable[DeclaredApplica
             return is_likely and any(
                 entry.group and (is_passed or not entry.is_compared) for entry in declared
             )
+        case DoubtRule.MISSING_RECORDS:
+            return finding.certainty != PROVEN and _EXCUSES.isdisjoint(finding.assumes)
         case DoubtRule.LONG_PAUSE:
             return finding.certainty != PROVEN

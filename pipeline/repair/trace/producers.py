@@ -203,6 +203,9 @@ def _judge_missing(
             continue
         if finding.is_of(STALLED):
             return _cite(Word.WARNING, text, finding)
+        if missing["excused_count"]:
+            doubt = "It is only a candidate, because retention or compaction may have removed it."
+            return _cite(Word.UNKNOWN, f"{text} {doubt}", finding)
         # Another send with the same time and place may have arrived, and been removed since.
         is_shared = missing["other_count"] and has_gaps(sources, sightings, entry.output_topics)
         if is_shared or not _was_audited(send, source, missing, delivery):

@@ -144,7 +144,8 @@ class Delivery(NamedTuple):
 
     def describe(self) -> str:
         version = self.latest.table_version
-        read = "" if version is None else f" (version {version})"
+        # The table of a producer is its source.
+        read = f" (version {version})" if self.is_table and version is not None else ""
         return f"To {self.output}{read}: {self.latest.describe()}."
 
     def tabulate(self) -> list[list[str]]:

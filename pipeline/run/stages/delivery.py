@@ -8,18 +8,28 @@ from contextlib import contextmanager, nullcontext
 from operator import attrgetter
 
 from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.aborted_outputs import add_aborted_outputs
+from pipeline.applications.delivery.awaited_records import AwaitedRecords
+from pipeline.applications.delivery.carried_losses import carry_losses
 from pipeline.applications.delivery.due.asked_positions import list_asked
 from pipeline.applications.delivery.due.due_offsets import PipelineWindows
-from pipeline.applications.delivery.due.logs import PipelineLogs
+from pipeline.applications.delivery.due.logs import OpenTransaction, PipelineLogs
+from pipeline.applications.delivery.excused_outputs import find_unexcused_loss
 from pipeline.applications.delivery.excuses import excuse_losses, may_have_excuses
 from pipeline.applications.delivery.judgement import PipelineJudgement
+from pipeline.applications.delivery.known_repeats import (
+    hand_on_repeats,
+    select_own_repeats,
+    select_ready,
+)
 from pipeline.applications.delivery.lake.missing_rows import explain_missing_rows
 from pipeline.applications.delivery.lake.older_rows import OlderRows, check_older_rows
 from pipeline.applications.delivery.lake.table_identity import add_identity
 from pipeline.applications.delivery.lake.tables import WrongTable, are_pinned
 from pipeline.applications.delivery.obstacles import NotComparable
+from pipeline.applications.delivery.open_outputs import find_foreign_transactions
 from pipeline.applications.delivery.results import ranges
 from pipeline.applications.delivery.results.input_counts import InputCounter
 from pipeline.applications.delivery.results.rows import FaultCounts, describe_pipeline, list_rows
@@ -115,6 +125,9 @@ class _Stage:
         self._missing_before: dict[ranges.FaultKey, int] = {}
         self._failed_trials: dict[tuple[str, str], FailedTrials] = defaultdict(dict)
         self._cut_counts: Counter[tuple[str, str]] = Counter()
+        self._foreign_transactions: dict[tuple[str, str], set[OpenTransaction]] = {}
+        self._awaited: dict[PipelineJudgement, AwaitedRecords] = {}
+        self._repeats: list[tuple[DeclaredApplication, DataFrame]] = []
 
     def attempt(self, given_up: Sequence[DeclaredApplication] = ()) -> bool:
         """Compares and writes. Returns False if kept rows were lost, and another attempt has to replace the tables."""
@@ -124,10 +137,7 @@ class _Stage:
             with watch_records():
                 wanted = [entry for entry in entries if entry not in given_up]
                 self.compare_sends([entry for entry in wanted if entry.producer])
-                planned = self.plan([entry for entry in wanted if not entry.producer])
-                undecided = self.compare(planned, may_continue=True)
-                while undecided:
-                    undecided = self.compare(undecided, may_continue=False)
+                self.compare_all(self.plan([entry for entry in wanted if not entry.producer]))
                 with name_subject("counting the results"):
                     self.write()
         except Exception as error:
@@ -157,7 +167,10 @@ class _Stage:
 
     def _compare_producer(self, check: SendCheck) -> SendResult | None:
         with self._note_obstacle(check.entry):
-            return check.compare()
+            result = check.compare()
+            if result.ranges is not None and result.row.repeated_count:
+                self._repeats.append((check.entry, result.ranges))
+            return result
         return None
 
     def plan(self, entries: Sequence[DeclaredApplication]) -> list[PipelineWindows]:
@@ -170,7 +183,8 @@ class _Stage:
 
     def _open(self, entry: DeclaredApplication) -> PipelineWindows | None:
         with self._note_obstacle(entry):
-            windows = PipelineWindows(self._run, self._logs, entry, self._hash_key)
+            foreign = self._foreign_transactions.get(entry.key, ())
+            windows = PipelineWindows(self._run, self._logs, entry, self._hash_key, foreign)
             if not are_pinned(windows.tables):
                 self.unpinned.append(entry)
             for key, trial in self._failed_trials[entry.key].items():
@@ -184,12 +198,23 @@ class _Stage:
             return windows
         return None
 
+    def compare_all(self, waiting: list[PipelineWindows]) -> None:
+        """A pipeline waits for those that may write repeats into its input."""
+        while waiting:
+            ready = select_ready(waiting)
+            waiting = [own for own in waiting if own not in ready]
+            undecided = self.compare(ready, may_continue=True)
+            while undecided:
+                undecided = self.compare(undecided, may_continue=False)
+
     def compare(
         self, pipelines: list[PipelineWindows], *, may_continue: bool
     ) -> list[PipelineWindows]:
         """Compares all pipelines in one plan. Returns those that need their whole logs, or other offsets."""
         if not pipelines:
             return []
+        for own in pipelines:
+            hand_on_repeats(own, self._repeats)
         is_whole = {own: not (may_continue and own.can_continue) for own in pipelines}
         requests = [own.make_request(is_whole=is_whole[own]) for own in pipelines]
         # The session is tuned for what the ingest has read, which may be far less.
@@ -215,7 +240,7 @@ class _Stage:
                 )
                 trials = self._failed_trials[own.entry.key]
                 with self._note_obstacle(own.entry):
-                    if self._cut_outputs(judgement):
+                    if self._cut_outputs(judgement) or self._skip_foreign_transactions(judgement):
                         to_plan.append(own.entry)
                     elif judgement.needs_whole_logs():
                         undecided.append(own)
@@ -223,12 +248,15 @@ class _Stage:
                         trials.update(failed)
                         to_plan.append(own.entry)
                     else:
-                        decisions[judgement] = pool.submit(self._decide, judgement, result)
+                        rows = result.where(F.col("request") == number)
+                        decisions[judgement] = pool.submit(self._decide, judgement, rows)
         for judgement, decision in decisions.items():
             entry = judgement.windows.entry
             with self._note_obstacle(entry):
                 proven += [(*entry.key, part) for part in decision.result()]
                 self._judgements.append(judgement)
+                if (repeats := select_own_repeats(self._run, judgement, result)) is not None:
+                    self._repeats.append((entry, repeats))
         if proven:
             self._ranges.append(ranges.select_proven(result, proven))
         return undecided + self.plan(to_plan) if to_plan else undecided
@@ -244,6 +272,16 @@ class _Stage:
             self._logs.raise_start(partition, start)
         return True
 
+    def _skip_foreign_transactions(self, judgement: PipelineJudgement) -> bool:
+        """Notes the open transactions of other producers, so that they keep nothing pending. Returns whether any do."""
+        key = judgement.windows.entry.key
+        if key in self._foreign_transactions:
+            return False
+        self._foreign_transactions[key] = find_foreign_transactions(
+            self._run, judgement, self._hash_key
+        )
+        return bool(self._foreign_transactions[key])
+
     @contextmanager
     def _tune(self, *, is_large: bool) -> Iterator[None]:
         spark = self._run.spark
@@ -251,8 +289,10 @@ class _Stage:
             yield
 
     def _decide(self, judgement: PipelineJudgement, result: DataFrame) -> list[ranges.ProvenPart]:
-        """Keeps the ranges that a table lacks, and returns the other faults."""
+        """Takes the pipeline's rows of the comparison. Keeps the losses that need more, and returns the rest."""
         judgement.decide()
+        unexcused = find_unexcused_loss(judgement, result)
+        judgement.unexcused_counts = unexcused.counts if unexcused else {}
         missing = explain_missing_rows(self._run, judgement, result, self._hash_key)
         try:
             judgement.require_match()
@@ -275,6 +315,13 @@ class _Stage:
                 lost = ranges.select_proven(result, losses)
             if lost is not None:
                 lost = excuse_losses(self._run, windows, lost)
+        self._awaited[judgement] = AwaitedRecords(judgement)
+        other_losses = (
+            unexcused.ranges if unexcused else None,
+            self._awaited[judgement].describe_losses(self._run),
+            carry_losses(self._run, judgement, result),
+        )
+        self._ranges += [own for own in other_losses if own is not None]
         if lost is None:
             return judgement.proven
         if missing and missing.is_log_unread:
@@ -305,10 +352,11 @@ class _Stage:
                 has_merged_updates=own in self._with_merged_updates,
                 is_log_unread=own in self._with_unread_log,
                 older_rows=self._older_rows[own],
+                awaited=self._awaited[own],
             )
             own_rows = add_identity(own, own_rows)
             own_rows = add_aborted_outputs(self._run, own, own_rows, self._hash_key)
-            rows += add_doubts(own.windows, own_rows, self._failed_trials[own.windows.entry.key])
+            rows += add_doubts(own, own_rows, self._failed_trials[own.windows.entry.key])
         self._run.write_rows(list(map(attrgetter(*DELIVERY.names), rows)), DELIVERY)
         states = [state for own in self._judgements for state in own.list_output_states()]
         states += [state for own in self._producers for state in own.outputs]

@@ -125,9 +125,9 @@ def test_what_no_run_has_compared_stays_unchecked(nights, views):
     counts = [
         nights[-1].count("gap", f"input_{what}") for what in ("earlier", "unchecked", "arrived")
     ]
-    assert counts == [6, 12, 6]
+    assert counts == [12, 6, 6]
     (delivery,) = views["gap"].deliveries
-    assert (delivery.latest.counts["arrived"], delivery.latest.counts["unchecked"]) == (12, 12)
+    assert (delivery.latest.counts["arrived"], delivery.latest.counts["unchecked"]) == (18, 6)
     assert views["gap"].state is State.UNCHECKED
 
 

@@ -181,7 +181,7 @@ def audit(spark, tmp_path_factory):
         ("told", [("lost", 1)], None, {"arrived": 2, "missing": 1}),
         ("local", [("lost?", 1)], "not_due", {"arrived": 2, "missing": 1}),
         ("undated", [("lost?", 1)], "not_due", {"arrived": 2, "missing": 1}),
-        ("recreated", [("lost?", 1)], "ambiguous", {"arrived": 2, "missing": 1, "unchecked": 1}),
+        ("recreated", [("lost?", 2)], None, {"arrived": 2, "missing": 2}),
         ("undecoded", [], "not_decoded", {"arrived": 2, "unchecked": 1}),
         ("dated", [], None, {"arrived": 1, "unchecked": 1}),
         ("wrong", [], "no_match", {"unchecked": 2}),

@@ -8,14 +8,15 @@ from an unexpected one. So it decides only if everything fits, and otherwise the
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import cached_property
 
 from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.dead_letters import DeadLetters, LetterMatcher
 from pipeline.applications.delivery.due.declared_logs import DeclaredLogs
-from pipeline.applications.delivery.due.logs import Log, PipelineLogs
+from pipeline.applications.delivery.due.logs import Log, OpenTransaction, PipelineLogs
 from pipeline.applications.delivery.due.selection import (
     DueSelection,
     InputRecords,
@@ -43,6 +44,7 @@ from pipeline.model.keys import Partition
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import ActiveRun
+from schemas.delivery import DELIVERY_RANGE
 
 _LARGE_OFFSETS = 100_000
 MIN_OVERLAP = 1_000
@@ -66,7 +68,12 @@ class PipelineWindows:
     """
 
     def __init__(
-        self, run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplication, hash_key: bytes
+        self,
+        run: ActiveRun,
+        logs: PipelineLogs,
+        entry: DeclaredApplication,
+        hash_key: bytes,
+        foreign_transactions: Collection[OpenTransaction] = (),
     ) -> None:
         self._hash_key = hash_key
         self.logs = logs
@@ -79,8 +86,9 @@ class PipelineWindows:
         self.inputs = declared.inputs
         self.absent = declared.absent
         self.outputs = declared.outputs
+        self.letter_logs = declared.letter_logs
         self._declared = declared
-        self.timeline = Timeline(declared, self.earlier)
+        self.timeline = Timeline(declared, self.earlier, foreign_transactions)
         self.tables = [
             tables.open_table(run.spark, table, entry.by, row_version=entry.version)
             for table in entry.tables
@@ -93,6 +101,17 @@ class PipelineWindows:
         self.selection: DueSelection | None = None
         self.dead_letters: DeadLetters | None = None
         self._records: InputRecords | None = None
+        self._repeats: DataFrame | None = None
+        self._has_new_repeats = False
+
+    def expect_repeats(self, places: DataFrame) -> None:
+        """Takes the `topic`, `partition` and `offset` of the input records that are known to repeat another."""
+        self._repeats = places
+        lasts = places.groupBy("topic", "partition").agg(F.max("offset")).collect()
+        last_offsets = {Partition(topic, number): offset for topic, number, offset in lasts}
+        self._has_new_repeats = any(
+            last_offsets.get(log.key, -1) >= self.earlier.get_due_offset(log) for log in self.inputs
+        )
 
     def read(self) -> None:
         """Reads its tables, and runs the steps before the comparison."""
@@ -102,7 +121,7 @@ class PipelineWindows:
             matcher = LetterMatcher(
                 run=self._run,
                 entry=entry,
-                logs=self._declared.letter_logs,
+                logs=self.letter_logs,
                 inputs=self.inputs,
                 earlier=self.earlier,
                 graph=self._declared.read_graph(),
@@ -161,7 +180,7 @@ class PipelineWindows:
         is_night = self._config.incremental and not self._config.read_all
         if not (is_night and self.entry.by and self.earlier.is_complete):
             return False
-        if self.entry.selects_records or self.earlier.recreated_topics:
+        if self.entry.selects_records or self.earlier.recreated_topics or self._has_new_repeats:
             return False
         if self.entry.dead_letters or not self.earlier.has_declaration(self.entry):
             return False
@@ -186,6 +205,7 @@ class PipelineWindows:
             needs=self.selection.needs if self.selection else None,
             deduplicates=entry.deduplicates,
             dead_letters=self.dead_letters.places if self.dead_letters else None,
+            repeats=self._repeats,
         )
 
     def get_shared_end(self, key: Partition) -> int:
@@ -263,7 +283,7 @@ class PipelineWindows:
             topic_id=log.topic_id,
             start_offset=log.start,
             cut_ms=self.timeline.find_cut_ms(log),
-            resume_offset=max(read.start, resume_offset),
+            resume_offset=max(read.start, log.start, resume_offset),
             due_offset=due_offset,
             end_offset=log.end,
         )
@@ -354,12 +374,12 @@ class PipelineWindows:
         first_read = self._find_first_read(log, is_whole=is_whole)
         first_due = first_read
         due_end = max(min(self.timeline.find_passed(log), log.stable_end), earlier_due)
+        uncut_from = 0
         if self.offsets:
             first_due = max(first_read, due_end if owed_from is None else min(owed_from, due_end))
         elif is_whole and self.timeline.is_output_cut:
-            first_due = max(first_read, min(self.timeline.find_uncut(log), due_end))
-            if first_due > earlier_due:
-                owed_from = None  # A delivered record has to confirm what the clocks say.
+            uncut_from = max(first_read, min(self.timeline.find_uncut(log), due_end))
+            first_due = max(first_read, min(uncut_from, self.earlier.get_decided_end(log)))
         due_end = max(due_end, first_due)
         return LogWindow(
             replica_id=log.replica_id,
@@ -370,14 +390,40 @@ class PipelineWindows:
             by=self.entry.by.input if self.entry.by else "",
             started_by=due_end if owed_from is None else owed_from,
             counted_below=earlier_due,
+            whole_from=log.start,
+            seen_below=earlier_due,
+            uncut_from=uncut_from,
+            # A delivered record has to confirm what the clocks say.
+            needs_first_output=uncut_from > earlier_due,
+            watched=self._earlier_losses.get(log.key, range(0)) if is_whole else range(0),
         )
+
+    @cached_property
+    def _earlier_losses(self) -> dict[Partition, range]:
+        """The offsets from the first to the last earlier loss, if a run that does not find them proves no repair."""
+        is_thinned = self.timeline.is_output_cut or any(log.may_be_compacted for log in self.inputs)
+        has_losses = any(
+            row.lost_count or row.removed_count for row in self.earlier.inputs.values()
+        )
+        if not (self.entry.compares_ids and is_thinned and has_losses):
+            return {}
+        extents = (
+            self.earlier.read(self._run, self.entry, DELIVERY_RANGE)
+            .where("effect IN ('lost', 'removed', 'maybe_lost')")
+            .groupBy("topic", "partition")
+            .agg(F.min("first_offset"), F.max("last_offset"))
+        )
+        return {
+            Partition(topic, number): range(first, last + 1)
+            for topic, number, first, last in extents.collect()
+        }
 
     def _find_first_read(self, log: Log, *, is_whole: bool) -> int:
         if self.entry.compares_ids:
-            return log.start if is_whole else self.earlier.get_due_offset(log)
+            return log.first_readable if is_whole else self.earlier.get_due_offset(log)
         if self.entry.upserts:
             return log.readable_start  # Compaction leaves the newest record of each key.
-        first_read = log.start
+        first_read = log.first_readable
         if log.key in self.earlier.inputs:
             # An earlier night may have stored the batches that retention has removed since.
             first_read = min(first_read, self.earlier.get_due_offset(log))
@@ -385,7 +431,9 @@ class PipelineWindows:
 
     def _cover_output(self, log: Log, *, is_whole: bool) -> LogWindow:
         state = self.earlier.outputs.get(log.key) if self.earlier.is_complete else None
-        first_read = max(log.start, state.resume_offset if state and not is_whole else 0)
+        first_read = max(log.start, state.resume_offset if state else 0)
+        if is_whole:
+            first_read = log.first_readable
         first_due = max(log.start, state.due_offset if state else 0)
         return LogWindow(
             replica_id=log.replica_id,
@@ -394,4 +442,6 @@ class PipelineWindows:
             read=range(first_read, log.end),
             due=range(first_due, max(first_due, log.stable_end)),
             by=self.entry.by.output if self.entry.by else "",
+            whole_from=log.start,
+            seen_below=self.earlier.get_seen_end(log),
         )

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from pipeline.applications.records.topic_partitions import TopicPartitions
 from pipeline.bronze.coverage.copied_log import find_copy_times
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
+from pipeline.model.grouping import group_rows
 from pipeline.model.keys import Partition
 from pipeline.model.query import Query, Span
 from pipeline.replay.log_coverage import ALWAYS, NEVER
@@ -26,14 +28,13 @@ class Log(NamedTuple):
 
     Attributes:
         start: The files hold every record from here on, and the kept nights its transaction.
-        stored_start: The same for `bronze.batch` of the kept nights.
-        readable_start: The same for the records that compaction has left.
+        stored_start: From here on, each batch in `bronze.batch` of the kept nights was there for the pipeline.
+        readable_start: The files hold the records that compaction has left from here on.
         stable_end: Where a read_committed consumer stops.
         reached_ms: The copy has everything that was written before this time.
-        open_since_ms: When its oldest open transaction began.
         skips_offsets: Its service uses offsets that no consumer gets, so a hole does not show a removal.
         created_ms: When its topic was created, if the metadata log shows that it may have had a predecessor.
-        is_final, is_intact, has_payloads: See `CopiedLog`.
+        deleted_below, is_final, is_intact, has_payloads: See `CopiedLog`.
     """
 
     replica_id: int
@@ -46,7 +47,7 @@ class Log(NamedTuple):
     stable_end: int
     end: int
     reached_ms: int
-    open_since_ms: int
+    deleted_below: int
     is_final: bool
     is_intact: bool
     has_payloads: bool
@@ -62,6 +63,11 @@ class Log(NamedTuple):
     def name(self) -> str:
         return f"{self.topic}-{self.partition}"
 
+    @property
+    def first_readable(self) -> int:
+        """Where a comparison of the whole log begins. If it is not intact, its holes need not be the cleaner's."""
+        return self.readable_start if self.is_intact else self.start
+
     def continues(self, topic_id: str | None, offset: int) -> bool:
         """Whether it can be the log that an earlier run has read up to an offset."""
         is_other = topic_id and self.topic_id and topic_id != self.topic_id
@@ -70,6 +76,15 @@ class Log(NamedTuple):
 
 class _Mark(NamedTuple):
     replica_id: int
+    offset: int
+    time_ms: int
+
+
+class OpenTransaction(NamedTuple):
+    """It begins at `offset`, and has been open since `time_ms` at the earliest."""
+
+    replica_id: int
+    producer_id: int
     offset: int
     time_ms: int
 
@@ -94,7 +109,8 @@ _BOUNDED = f"""
 """Without a match, the marker before a transaction shows how early it can have begun."""
 
 _DATED = f"""
-    SELECT replica_id, first_offset, greatest(min(earliest_ms), min(if(has_start, start_ms, {NEVER}))) AS time_ms
+    SELECT replica_id, bounded.producer_id, first_offset,
+        greatest(min(earliest_ms), min(if(has_start, start_ms, {NEVER}))) AS time_ms
     FROM {{bounded}} AS bounded LEFT JOIN {{transaction}} AS later
         ON is_unmatched AND judgement = '{TxnJudgement.IN_FLIGHT}' AND first_step_offset > coalesce(matched_offset, -1)
         AND bounded.copy = later.copy AND bounded.producer_id = later.producer_id AND producer_epoch = min_epoch
@@ -102,8 +118,8 @@ _DATED = f"""
 """One that ended during the copy is not matched, but it follows the last matched one of its producer."""
 
 _OPEN = Query(
-    _Mark,
-    "SELECT replica_id, min(first_offset) AS offset, min(time_ms) AS time_ms FROM {dated} GROUP BY ALL",
+    OpenTransaction,
+    "SELECT replica_id, producer_id, first_offset AS offset, time_ms FROM {dated}",
     views={"open_txn": _OPEN_TXN, "bounded": _BOUNDED, "dated": _DATED},
     needs=("partition_txn",),
 )
@@ -128,20 +144,41 @@ _END_AT = Query(
 
 
 class FirstWrite(NamedTuple):
-    """When the first batch that a log still has was written, at the latest."""
+    """When the first batch that a log still has was written, at the latest.
+
+    Attributes:
+        disorder_ms: Among the first batches, one is so much older than an earlier one.
+    """
 
     replica_id: int
     time_ms: int
     is_broker_time: bool
+    disorder_ms: int
+
+    def is_reliable(self, delay_ms: int) -> bool:
+        """Timestamps that go far back do not follow the clock of their client."""
+        return self.is_broker_time or self.disorder_ms <= delay_ms
 
 
+_SAMPLED_OFFSETS = 10_000
+_KEPT = """
+    SELECT /*+ BROADCAST(mark) */ replica_id, start, base_offset, is_control, max_timestamp_ms
+    FROM (SELECT * FROM {batch} WHERE :marks) JOIN {marks} AS mark USING (replica_id)
+    WHERE last_offset >= start AND max_timestamp_ms > 0"""
+_DISORDER = f"""
+    SELECT replica_id,
+        max(max_timestamp_ms) OVER (PARTITION BY replica_id ORDER BY base_offset) - max_timestamp_ms AS disorder_ms
+    FROM {{kept}} WHERE base_offset < start + {_SAMPLED_OFFSETS}"""
 _FIRST_WRITES = Query(
     FirstWrite,
-    """SELECT replica_id, coalesce(marker_ms, client_ms) AS time_ms, marker_ms IS NOT NULL AS is_broker_time FROM (
-        SELECT /*+ BROADCAST(mark) */ replica_id, min_by(max_timestamp_ms, base_offset) AS client_ms,
+    """SELECT replica_id, coalesce(marker_ms, client_ms) AS time_ms, marker_ms IS NOT NULL AS is_broker_time,
+        coalesce(disorder_ms, 0) AS disorder_ms
+    FROM (
+        SELECT replica_id, min_by(max_timestamp_ms, base_offset) AS client_ms,
             min(if(is_control, max_timestamp_ms, NULL)) AS marker_ms
-        FROM (SELECT * FROM {batch} WHERE :marks) JOIN {marks} AS mark USING (replica_id)
-        WHERE last_offset >= start AND max_timestamp_ms > 0 GROUP BY ALL)""",
+        FROM {kept} GROUP BY ALL
+    ) LEFT JOIN (SELECT replica_id, max(disorder_ms) AS disorder_ms FROM {disorder} GROUP BY ALL) USING (replica_id)""",
+    views={"kept": _KEPT, "disorder": _DISORDER},
     needs=("marks",),
     inputs={"marks": "replica_id bigint, start bigint"},
     span=Span.NIGHTS,
@@ -164,7 +201,7 @@ class PipelineLogs:
         )
         config = facts.config
         self.copied_ms = min(config.copy_started_ms or newest_ms, config.as_of_ms or ALWAYS)
-        self._open = {row.replica_id: row for row in facts.select(_OPEN)}
+        self._open = group_rows(facts.select(_OPEN), attrgetter("replica_id"))
         self._ledger_logs = describe_logs(facts)
         logs = map(self._describe, facts.replayed_logs.values())
         self._logs = {log.key: log for log in logs}
@@ -191,9 +228,8 @@ class PipelineLogs:
         replica = self._replicas[log.replica_id]
         return log.is_intact and self.facts.coverage.partitions[replica.key].is_current
 
-    def lacks_records(self, log: Log) -> bool:
-        """Whether its copy is damaged, or lacks a segment that the partition still has."""
-        return self._ledger_logs[self._replicas[log.replica_id].key].lacks_records
+    def get_last_timestamp_ms(self, log: Log) -> int:
+        return self._replicas[log.replica_id].last_timestamp_ms or NEVER
 
     def find_replicated_end(self, log: Log) -> int:
         """Returns the offset from which a running broker may still replace its records with those of a new leader."""
@@ -232,7 +268,14 @@ class PipelineLogs:
         counts = count_readable(self.facts, wanted)
         return {offsets.replica_id: readable for offsets, readable in counts.items()}
 
-    def _date_open(self, log: ReplicaFacts, opened: _Mark) -> int:
+    def list_open(self, log: Log) -> list[OpenTransaction]:
+        replica = self._replicas[log.replica_id]
+        return [
+            own._replace(time_ms=self._date_open(replica, own))
+            for own in self._open[log.replica_id]
+        ]
+
+    def _date_open(self, log: ReplicaFacts, opened: OpenTransaction) -> int:
         """A fetch with `--scope topics` lacks the coordinators' logs, but may show a later start than the markers."""
         fetched = self.facts.get_fetched_log(log)
         if fetched is None or fetched.started_offset is None:
@@ -250,7 +293,7 @@ class PipelineLogs:
         copied = self.facts.copied_logs[log.replica_id]
         coverage = self.facts.coverage.partitions[log.key]
         night = self.facts.get_night_log(log.replica_id)
-        opened = self._open.get(log.replica_id)
+        first_open = min((own.offset for own in self._open[log.replica_id]), default=None)
         start = max(copied.complete_from, night.kept_offset)
         end = max(start, copied.end_offset)
         reached_ms = max(
@@ -260,20 +303,23 @@ class PipelineLogs:
             min(log.last_timestamp_ms or NEVER, self.copied_ms),
         )
         is_only_deleted = night.reason is None and start == copied.deleted_below
+        is_intact = copied.is_intact and not coverage.gaps
+        # The cleaner may have removed a batch of an earlier night before the pipeline reached it.
+        read_from = max(copied.copied_from, night.start_offset) if is_intact else start
         return Log(
             replica_id=log.replica_id,
             topic=log.topic,
             partition=log.partition,
             topic_id=log.topic_id,
             start=start,
-            stored_start=max(night.kept_offset, 0 if is_only_deleted else start),
+            stored_start=max(night.kept_offset, 0 if is_only_deleted else min(start, read_from)),
             readable_start=max(copied.copied_from, night.kept_offset),
-            stable_end=max(start, opened.offset) if opened else end,
+            stable_end=end if first_open is None else max(start, first_open),
             end=end,
             reached_ms=ALWAYS if copied.is_final else reached_ms,
-            open_since_ms=self._date_open(log, opened) if opened else ALWAYS,
+            deleted_below=copied.deleted_below,
             is_final=copied.is_final,
-            is_intact=copied.is_intact,
+            is_intact=is_intact,
             has_payloads=copied.has_payloads,
             may_be_compacted=bool(log.cleaner_offset)
             or copied.complete_from > copied.deleted_below,

@@ -107,7 +107,7 @@ def read_commits(
 ) -> dict[Partition, Progress]:
     """Returns the progress of a group in some partitions, which are given with the starts of their logs.
 
-    What the group had read before `whole_since_ms` may have had output that is gone, so it shows no start.
+    What the group had read before `whole_since_ms` may have had output in a former topic, so it shows no start.
     """
     wanted = [(group, *key, start) for key, start in starts.items()]
     rows = facts.select(_COMMITS, wanted=wanted, whole_since_ms=whole_since_ms, **moments._asdict())

@@ -12,17 +12,19 @@ All 100 offsets are *read*, but only 0 to 69 are *due*: if one of those has no o
 *pending*, and only explain the output that has arrived already. Three things change that:
 
 * If the group commits in the transactions that write its output, no output can come later. Then 0 to 89 are due.
-* If the output has a transaction that has been open since 11:50, that time replaces 12:00. Then 0 to 39 are due.
-* If retention has removed the output up to 11:30, the output is *cut*. Then only 40 to 69 are due, because the commit
-  of offset 40 is the first that is more than `max_delay` later.
+* If the output has a transaction of the pipeline that has been open since 11:50, that time replaces 12:00. Then 0 to
+  39 are due.
+* If retention has removed the output up to 11:30, the output is *cut*. Then the output of 0 to 39 may be gone,
+  because the commit of offset 40 is the first that is more than `max_delay` later. `accounting.py` decides about those.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
 from functools import cached_property
 
 from pipeline.applications.delivery.due.declared_logs import DeclaredLogs
-from pipeline.applications.delivery.due.logs import Log
+from pipeline.applications.delivery.due.logs import FirstWrite, Log, OpenTransaction
 from pipeline.applications.delivery.due.progress import (
     Moments,
     Progress,
@@ -72,9 +74,17 @@ class Timeline:
 
     Attributes:
         progress: How far the pipeline had read each input at the `Moments`.
+        open_transactions: Those in its outputs that may be its own.
     """
 
-    def __init__(self, declared: DeclaredLogs, earlier: EarlierRun) -> None:
+    def __init__(
+        self,
+        declared: DeclaredLogs,
+        earlier: EarlierRun,
+        foreign_transactions: Collection[OpenTransaction] = (),
+        cut_ms: int | None = None,
+    ) -> None:
+        """With `cut_ms`, only the output from before that time counts as removed."""
         self._declared = declared
         self._earlier = earlier
         self._logs = declared.logs
@@ -83,8 +93,16 @@ class Timeline:
         self._inputs = declared.inputs
         self._outputs = declared.outputs
         self._config = declared.logs.facts.config
-        self._first_writes = self._logs.find_first_writes(log for log in self._outputs if log.start)
-        self._cut_ms = max((self.find_cut_ms(log) or NEVER for log in self._outputs), default=NEVER)
+        self._foreign_transactions = foreign_transactions
+        self.open_transactions = [
+            own
+            for log in self._outputs
+            for own in self._logs.list_open(log)
+            if own not in foreign_transactions
+        ]
+        self._first_writes = self._find_first_writes([log for log in self._outputs if log.start])
+        last_cut_ms = max((self.find_cut_ms(log) or NEVER for log in self._outputs), default=NEVER)
+        self._cut_ms = last_cut_ms if cut_ms is None else cut_ms
         starts = {log.key: log.start for log in self._inputs}
         self._moments = self._compute_moments()
         self.progress = self._read_progress(starts, self._allow_for_lag(self._moments))
@@ -193,6 +211,29 @@ class Timeline:
         first = self._first_writes.get(log.replica_id)
         return self._earlier.date_cut(log, self._logs.copied_ms, first.time_ms if first else None)
 
+    def date_first_records(self, logs: Sequence[Log]) -> dict[int, int]:
+        """Returns by replica id when the record at the start of some outputs was written, where that is known."""
+        writes = self._first_writes
+        if not set(logs) <= set(self._outputs):
+            writes = self._find_first_writes(logs)
+        return {replica_id: first.time_ms for replica_id, first in writes.items()}
+
+    def _find_first_writes(self, logs: Sequence[Log]) -> dict[int, FirstWrite]:
+        writes = self._logs.find_first_writes(logs).values()
+        return {own.replica_id: own for own in writes if own.is_reliable(self._entry.max_delay)}
+
+    def may_hold_pending(self, until_ms: int) -> bool:
+        """Whether output from before this time can be that of a pending record."""
+        margin_ms = self._moments.cut_ms - self._cut_ms
+        return until_ms + margin_ms >= self._moments.due_ms
+
+    def find_written_after(self, time_ms: int) -> dict[Partition, int]:
+        """Returns the input offsets from which all output was written after some time."""
+        timeline = self
+        if time_ms != self._cut_ms:
+            timeline = Timeline(self._declared, self._earlier, self._foreign_transactions, time_ms)
+        return {log.key: timeline._find_certainly_uncut(log) for log in self._inputs}
+
     def find_uncut(self, log: Log) -> int:
         """Returns an input offset from which retention and compaction have left all output, or a trial begins."""
         return min(self._find_certainly_uncut(log), self._trial_starts.get(log.key, ALWAYS))
@@ -293,7 +334,7 @@ class Timeline:
         return choose_moments(
             copied_ms=self._find_copied_ms(),
             reached_ms=min((log.reached_ms for log in self._outputs), default=ALWAYS),
-            open_since_ms=min((log.open_since_ms for log in self._outputs), default=ALWAYS),
+            open_since_ms=min((own.time_ms for own in self.open_transactions), default=ALWAYS),
             cut_ms=self._cut_ms,
             delay_ms=self._entry.max_delay,
             skew_ms=self._config.clock_skew_ms,
@@ -322,9 +363,7 @@ class Timeline:
         return moments._replace(cut_ms=max(moments.cut_ms, reached_ms - 1))
 
     def _find_whole_since_ms(self) -> int:
-        """Returns a time from which its output topics certainly have all that it wrote."""
-        if self.is_output_cut:
-            return ALWAYS
+        """Returns a time from which it certainly wrote to its present output topics."""
         return max((log.created_ms for log in self._outputs), default=NEVER)
 
     def _read_progress(

@@ -66,7 +66,7 @@ _OF_RECORDS = (
     f"max(if({ENDS_ROW}, offset, NULL)) AS last_delete",
     f"max(if(is_due AND {_IS_DELETE}, offset, NULL)) AS due_delete",
     f"max_by(if(origin < offset, origin, NULL), if({_IS_DELETE} AND has_source, offset, NULL)) AS resent_delete",
-    f"max(if(NOT {_IS_DELETE} AND (is_selected OR NOT is_committed), offset, NULL)) AS last_write",
+    f"max(if(NOT {_IS_DELETE} AND (is_selected OR is_committed IS NOT TRUE), offset, NULL)) AS last_write",
 )
 _OF_VERSIONS = (
     "max(version) AS top_version",
@@ -121,7 +121,7 @@ def mark_passed(records: DataFrame, bounds: DataFrame, entry: DeclaredApplicatio
     return (
         records.join(bounds, _LOG)
         # A transaction that is open in the copy may have committed since.
-        .where("is_committed OR offset >= stable_end")
+        .where("is_committed IS NOT FALSE OR offset >= stable_end")
         .withColumn("is_passed", F.expr(is_passed))
     )
 

@@ -106,7 +106,7 @@ class _Case(NamedTuple):
 def explain_missing_rows(
     run: ActiveRun, judgement: PipelineJudgement, result: DataFrame, hash_key: bytes
 ) -> MissingRows | None:
-    """Returns None if there is nothing to add to the losses of the comparison. Raises `WrongTable`.
+    """Takes the pipeline's rows of the comparison. Returns None if it has nothing to add. Raises `WrongTable`.
 
     It starts no Spark job unless the counts of the comparison show that rows are missing.
     """
@@ -219,6 +219,7 @@ class _Explanation:
         if any(zones.once_pending for zones in self._zones.values()):
             lost = lost.unionByName(self._compare_once_pending(), allowMissingColumns=True)
         held = self._make_frame(self._get_zone(lambda zones: zones.compared))
+        held = held.union(result.where(F.col("fate") == InputFate.REPAIRED.value).select(_RANGE))
         if offsets := self._windows.offsets:
             held = held.union(list_held_ranges(offsets.blocks, self._entry.outputs_per_input.min))
         missing = earlier.where("effect IN ('lost', 'removed', 'unchecked')")

@@ -67,7 +67,9 @@ def divide_log(judgement: PipelineJudgement, log: Log) -> TableZones:
     # If retention has overtaken the job, `due` lies beyond its position.
     passed = min(due.stop, max(windows.timeline.find_passed(log), seen.stop))
     if windows.entry.outputs_per_input.min:
-        zones = zones._replace(compared=range(first_checked, due.stop))
+        # A lost record that the cleaner has removed is not found again either.
+        whole_from = log.start if log.may_be_compacted and not windows.entry.upserts else 0
+        zones = zones._replace(compared=range(max(first_checked, whole_from), due.stop))
     if windows.offsets and not windows.entry.upserts:
         zones = _add_uncompared(zones, judgement, log, passed)
     start = zones.records.start if zones.records else min(first_checked, passed)
@@ -101,7 +103,8 @@ def _add_uncompared(
     if not windows.entry.outputs_per_input.min:
         return zones._replace(uncompared=range(passed), restart=_find_restart(judgement, log))
     start = windows.find_start(log)
-    end = min(judgement.get_due(log.key).start, passed)
+    first_whole = log.start if log.may_be_compacted else 0
+    end = min(max(judgement.get_due(log.key).start, first_whole), passed)
     zones = zones._replace(uncompared=range(end))
     if start is None or windows.entry.selects_records or log.may_be_compacted:
         return zones

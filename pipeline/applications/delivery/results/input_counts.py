@@ -49,7 +49,7 @@ class InputTally(NamedTuple):
     """One input partition. `silver.delivery` explains the first attributes.
 
     Attributes:
-        is_due_compared: No due record is among the unchecked ones.
+        is_due_compared: No due record is among the unchecked ones, unless its output may have been removed.
     """
 
     covered_offset: int
@@ -95,13 +95,15 @@ class InputCounter:
         spans = _divide_log(judgement, log, window)
         earlier, unread, early, rest = headers = list(map(self._add_up, spans))
         counts = _count_compared(judgement, log.key)
-        counts[InputCount.EARLIER] = earlier.record_count
+        excused_earlier = min(judgement.count_excused_earlier(log.key), earlier.record_count)
+        counts[InputCount.EARLIER] = earlier.record_count - excused_earlier
         counts[InputCount.BEFORE_START] += early.record_count
         if not judgement.windows.entry.reads_input:
             counts[InputCount.UNCHECKED] += rest.compacted_count
         _add_needs(counts, judgement, self._needs[judgement, log.key])
         is_due_compared = not counts[InputCount.UNCHECKED]
         counts[InputCount.UNCHECKED] += unread.record_count
+        counts[InputCount.UNCHECKED] += excused_earlier + judgement.count_excused(log.key)
         if judgement.windows.timeline.is_output_cut:
             counts[InputCount.UNCHECKED] += counts.pop(InputCount.BEFORE_START, 0)
         readable_count = sum(header.record_count for header in headers)
@@ -172,6 +174,7 @@ def _count_compared(judgement: PipelineJudgement, key: Partition) -> Counter[Inp
     }
     counts = Counter({name: judgement.count(fate, key) for name, fate in fates.items()})
     counts[InputCount.ARRIVED] = judgement.count_arrived(key)
+    counts[InputCount.MISSING] += judgement.unexcused_counts.get(key, 0)
     counts[InputCount.UNCHECKED] += judgement.count(InputFate.WITHOUT_ID, key)
     if name := _find_tombstone_count(judgement):
         counts[name] += judgement.count(InputFate.UNCHECKED, key)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
-from pipeline.applications.records.request import MAYBE_DELETED, RESENT
+from pipeline.applications.records.request import MAYBE_DELETED, RESENT, RESPELLED
 from pipeline.model.keys import Partition
 from pipeline.storage.tables.kept_rows import keep_records
 from pipeline.storage.tables.spark_reader import make_local_frame
@@ -22,6 +22,7 @@ class Total(NamedTuple):
     Attributes:
         is_resent: They are repeated only if the delivered copy was not an aborted record with the same id.
         is_deletable: They are lost only if no tombstone outside the copy has deleted their rows.
+        is_respelled: They are lost only if the outputs with nearly the same ids are not theirs.
     """
 
     request: int
@@ -32,6 +33,7 @@ class Total(NamedTuple):
     is_exact: bool
     is_resent: bool
     is_deletable: bool
+    is_respelled: bool
     first_offset: int
     last_offset: int
     record_count: int
@@ -88,6 +90,7 @@ _KIND = [
     "is_exact",
     "is_resent",
     "is_deletable",
+    "is_respelled",
 ]
 """The columns that identify a `Total`."""
 _get_kind = attrgetter(*_KIND)
@@ -97,7 +100,7 @@ COLUMNS = [*_PLACE, *_REASON, "is_exact", "first_offset", "last_offset"]
 """What `merge_ranges` takes."""
 _PROVEN = (
     "request int, fate string, is_output boolean, topic string, partition int, is_exact boolean, is_resent boolean, "
-    "is_deletable boolean, start bigint, stop bigint, is_proven_exact boolean, cause string, "
+    "is_deletable boolean, is_respelled boolean, start bigint, stop bigint, is_proven_exact boolean, cause string, "
     "group_id string, output string"
 )
 _CARRIED = "group_id string, output string, topic string, partition int, effect string, log_start bigint, stop bigint"
@@ -109,6 +112,7 @@ def keep_result(result: DataFrame) -> DataFrame:
     flags = {
         "is_resent": remark.eqNullSafe(RESENT),
         "is_deletable": remark.eqNullSafe(MAYBE_DELETED),
+        "is_respelled": remark.eqNullSafe(RESPELLED),
     }
     return keep_records(result.withColumns(flags))
 
@@ -145,12 +149,10 @@ def select_proven(result: DataFrame, parts: Sequence[tuple[str, str, ProvenPart]
 
 
 def select_carried(ranges: DataFrame, parts: Sequence[CarriedPart]) -> DataFrame:
-    carried = ranges.join(
+    """Leaves out the ranges with a cause. `carried_losses.py` and `lake/missing_rows.py` keep those."""
+    carried = ranges.where("cause IS NULL").join(
         F.broadcast(make_local_frame(ranges.sparkSession, parts, _CARRIED)), _PLACE
     )
-    # Release 1.3 stored no cause.
-    cause = f"if(effect = 'lost', coalesce(cause, '{MissingCause.NEVER_ARRIVED}'), NULL)"
-    carried = carried.withColumn("cause", F.expr(cause))
     return _clip(carried.where("last_offset >= log_start").withColumn("start", F.lit(0)))
 
 

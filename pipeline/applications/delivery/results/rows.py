@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from pipeline.applications.delivery.accounting import doubt_undecided
+from pipeline.applications.delivery.awaited_records import AwaitedRecords
 from pipeline.applications.delivery.due.due_offsets import PipelineWindows
 from pipeline.applications.delivery.due.logs import Log, PipelineLogs
 from pipeline.applications.delivery.due.waits import add_wait, find_waits
+from pipeline.applications.delivery.excused_outputs import count_undecided_outputs
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.lake.older_rows import OlderRows
 from pipeline.applications.delivery.lake.stored_causes import CAUSE_VERSION, has_outdated_causes
@@ -22,6 +25,7 @@ from pipeline.applications.records.request import LogWindow
 from pipeline.bronze.inputs.spark_checkpoint import SparkCheckpoint
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition
+from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication
 from schemas.delivery import DeliveryObstacle, InputCount, OutputCount
 from schemas.gold import Effect
@@ -53,6 +57,7 @@ def list_rows(
     has_merged_updates: bool,
     is_log_unread: bool,
     older_rows: OlderRows | None,
+    awaited: AwaitedRecords,
 ) -> Iterator[Delivery]:
     """Unexpected records have no input partition, so the first row counts them all.
 
@@ -93,12 +98,14 @@ def list_rows(
             row = older_rows.add_to(row)
         tally = counter.count(judgement, log, window)
         row = _add_input_counts(windows, row, log, tally)
+        row = _add_excused(judgement, _add_awaited(judgement, row, log, awaited), log)
         if wait := waits.get(log.replica_id):
             row = add_wait(windows, row, log, wait)
         if doubt := judgement.doubt or _find_doubt(windows, row, log):
             obstacle, text = doubt
             row = row._replace(obstacle=obstacle, obstacle_text=text, compared_offset=None)
         compared.append(_add_compared_ranges(windows, row, log, tally))
+    compared = _add_checked_since(judgement, _account_for_pending(judgement, compared))
     earlier_arrivals = sum(row.arrived_count or 0 for row in compared) - judgement.count_arrived()
     yield _add_output_counts(judgement, compared[0], earlier_arrivals)
     yield from compared[1:]
@@ -117,6 +124,77 @@ def list_rows(
             obstacle_text=f"the copy has no log of {topic}-{partition}",
             **_NOT_COVERED,
         )
+
+
+def _add_awaited(
+    judgement: PipelineJudgement, row: Delivery, log: Log, awaited: AwaitedRecords
+) -> Delivery:
+    offsets, count = awaited.get_awaited(log.key)
+    row = row._replace(awaited_count=count)
+    if count and judgement.windows.entry.compares_ids:
+        return row._replace(
+            first_awaited_offset=offsets.start, last_awaited_offset=offsets.stop - 1
+        )
+    return row
+
+
+def _add_excused(judgement: PipelineJudgement, row: Delivery, log: Log) -> Delivery:
+    end_offset = judgement.find_extent(InputFate.MAYBE_REMOVED, log.key).stop
+    earlier_count = judgement.count_excused_earlier(log.key)
+    if earlier_count and not end_offset:
+        end_offset = judgement.windows.earlier.inputs[log.key].excused_end_offset or 0
+    return row._replace(
+        excused_count=earlier_count + judgement.count_excused(log.key),
+        excused_end_offset=end_offset or None,
+    )
+
+
+def _account_for_pending(judgement: PipelineJudgement, rows: list[Delivery]) -> list[Delivery]:
+    """Adds what concerns all partitions: whether any record is decided, and how much output is not."""
+    windows = judgement.windows
+    if any(row.obstacle for row in rows):
+        return rows
+    doubt = doubt_undecided(
+        windows.entry,
+        has_decided=any(
+            row.has_result or row.input_dead_letter_count
+            for row in (*rows, *windows.earlier.all_inputs.values())
+        ),
+        awaited_count=judgement.count(InputFate.AWAITED),
+        excused_count=judgement.count(InputFate.MAYBE_REMOVED),
+    )
+    if doubt:
+        return [row._replace(obstacle=doubt[0], obstacle_text=doubt[1]) for row in rows]
+    if not windows.outputs or windows.absent:
+        return rows
+    count = count_undecided_outputs(judgement)
+    return [row._replace(undecided_output_count=count) for row in rows]
+
+
+def _add_checked_since(judgement: PipelineJudgement, rows: Sequence[Delivery]) -> list[Delivery]:
+    """The time is known only if all unchecked records lie before the first one of which both sides are whole."""
+    windows = judgement.windows
+    scattered = [InputFate.AMBIGUOUS, InputFate.WITHOUT_ID]
+    if windows.entry.reads_input:
+        scattered.append(InputFate.UNCHECKED)
+    if any(map(judgement.count, scattered)) or any(row.obstacle for row in rows):
+        return list(rows)
+    whole_parts = []
+    for row, log in zip(rows, windows.inputs, strict=True):
+        if row.unchecked_count:
+            start = max(log.start, row.compared_offset or 0, row.excused_end_offset or 0)
+            whole_parts.append(log._replace(start=start))
+    firsts = windows.logs.find_first_writes(whole_parts)
+    times = {
+        log.key: firsts[log.replica_id].time_ms if log.replica_id in firsts else ALWAYS
+        for log in whole_parts
+    }
+    return [
+        row._replace(checked_since_ms=min(times[log.key], row.copied_ms))
+        if log.key in times
+        else row
+        for row, log in zip(rows, windows.inputs, strict=True)
+    ]
 
 
 def _add_input_counts(
@@ -185,9 +263,10 @@ def _add_counts(
     first_checked = max(window.due.start, judgement.find_first_delivered(log.key))
     starts = known_start, row.position, first_checked if arrived else None
     start = min((offset for offset in starts if offset is not None), default=None)
-    unchecked = sum(
+    unread = ComparisonSign.UNDECODED, ComparisonSign.UNSEEN_HOLE
+    unchecked = judgement.count_excused(log.key) + sum(
         judgement.count(fate, log.key)
-        for fate in (InputFate.UNCHECKED, InputFate.AMBIGUOUS, ComparisonSign.UNDECODED)
+        for fate in (InputFate.UNCHECKED, InputFate.AMBIGUOUS, *unread)
     )
     if known_start is not None or windows.timeline.is_output_cut:
         first_owed = log.start if known_start is None else known_start
@@ -195,8 +274,13 @@ def _add_counts(
     if checkpoint := windows.checkpoint:
         restart = _find_restart(checkpoint, log.key, earlier, start or 0)
         row = row._replace(query_id=checkpoint.query_id, restart_offset=restart)
+    # The losses of the earlier run are carried on, so this run continues what that one has decided.
+    decided_starts: list[int | None] = [first_checked]
+    if earlier:
+        decided_starts += [earlier.decided_start_offset, earlier.start_offset]
     return row._replace(
         start_offset=start,
+        decided_start_offset=min(offset for offset in decided_starts if offset is not None),
         compared_offset=first_checked,
         due_offset=window.due.stop,
         dropped_count=judgement.count(InputFate.DROPPED, log.key),

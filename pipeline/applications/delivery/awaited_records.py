@@ -1,0 +1,144 @@
+"""Decides about the records that waited for their output in an earlier run, and that retention has deleted since.
+
+For example, a pipeline stands at offset 30, and the 20 records up to offset 49 wait. By the next run, the log starts at
+offset 50, and the pipeline has gone on from there. If each new output belongs to a later record, the 20 are lost.
+
+A table with offsets shows this itself (`lake/table_zones.py`).
+"""
+
+from typing import NamedTuple
+
+from pyspark.sql import DataFrame
+
+from pipeline.applications.delivery import accounting
+from pipeline.applications.delivery.due.logs import Log
+from pipeline.applications.delivery.judgement import PipelineJudgement
+from pipeline.applications.delivery.overlay import make_zones
+from pipeline.applications.delivery.results.stand_ins import label
+from pipeline.applications.records.fates import (
+    FaultCandidate,
+    InputFate,
+    OutputFate,
+    RecordFault,
+    Recount,
+)
+from pipeline.model.keys import Partition
+from pipeline.silver.run import ActiveRun
+from pipeline.spark.unions import unite
+from schemas.delivery import MissingCause
+
+
+class Awaited(NamedTuple):
+    """At least `record_count` of the `offsets` are records without an output."""
+
+    offsets: range = range(0)
+    record_count: int = 0
+
+    def select(self, start: int, stop: int) -> Awaited:
+        """Each offset that is left out may have been one of the records."""
+        offsets = range(max(start, self.offsets.start), min(stop, self.offsets.stop))
+        count = self.record_count - (len(self.offsets) - len(offsets))
+        return Awaited(offsets, count) if count > 0 else Awaited()
+
+    def add(self, later: Awaited) -> Awaited:
+        if not (self.record_count and later.record_count):
+            return self if self.record_count else later
+        offsets = range(self.offsets.start, later.offsets.stop)
+        return Awaited(offsets, self.record_count + later.record_count)
+
+
+class AwaitedRecords:
+    """The records of one pipeline that have left the input without an output.
+
+    Attributes:
+        lost: Those that the pipeline has passed.
+    """
+
+    def __init__(self, judgement: PipelineJudgement) -> None:
+        self._judgement = judgement
+        self.lost: dict[Partition, Awaited] = {}
+        self._undecided: dict[Partition, Awaited] = {}
+        windows = judgement.windows
+        entry = windows.entry
+        # The record of a duplicate needs no output of its own, and a deleted row leaves no trace.
+        if not entry.compares_ids or entry.deduplicates or entry.deletes == "allowed":
+            return
+        gone = {log: own for log in windows.inputs if (own := self._find_gone(log)).record_count}
+        left_count = sum(own.record_count for own in gone.values())
+        if left_count:
+            left_count = accounting.count_unkept(
+                left_count, unpaired_count=self._count_unpaired(), unread_count=self._count_unread()
+            )
+        for log, own in gone.items():
+            own = own._replace(record_count=min(own.record_count, left_count))
+            left_count -= own.record_count
+            passed = 0
+            if judgement.can_prove_loss:
+                passed = windows.timeline.find_passed(log, is_proven=True)
+            if (lost := own.select(0, passed)).record_count:
+                self.lost[log.key] = lost
+            rest = range(max(own.offsets.start, passed), own.offsets.stop)
+            self._undecided[log.key] = Awaited(rest, own.record_count - lost.record_count)
+
+    def get_awaited(self, key: Partition) -> Awaited:
+        """Returns what the next run has to decide."""
+        judgement = self._judgement
+        extent = judgement.find_extent(InputFate.AWAITED, key)
+        present = Awaited(extent, judgement.count(InputFate.AWAITED, key))
+        return self._undecided.get(key, Awaited()).add(present)
+
+    def describe_losses(self, run: ActiveRun) -> DataFrame | None:
+        """Returns `ranges.COLUMNS`."""
+        entry = self._judgement.windows.entry
+        # The rows of a table may have come and gone since the earlier run.
+        cause = MissingCause.MAYBE_REMOVED if entry.tables else MissingCause.LEFT_INPUT
+        exact = {
+            key: own.offsets
+            for key, own in self.lost.items()
+            if len(own.offsets) == own.record_count
+        }
+        others = {key: own for key, own in self.lost.items() if key not in exact}
+        stand_ins = {key: own.offsets[: own.record_count] for key, own in others.items()}
+        candidates = {key: own.offsets for key, own in others.items()}
+        parts = [
+            label(entry, make_zones(run.spark, {"": zone}), effect, why, is_exact=zone is exact)
+            for zone, effect, why in (
+                (exact, RecordFault.LOST, cause),
+                (stand_ins, RecordFault.LOST, cause),
+                (candidates, FaultCandidate.LOST, None),
+            )
+            if zone
+        ]
+        return unite(parts) if parts else None
+
+    def _find_gone(self, log: Log) -> Awaited:
+        """Records before the start of the pipeline need no output. Those that the cleaner has removed need none."""
+        row = self._judgement.windows.earlier.inputs.get(log.key)
+        if row is None or not row.awaited_count or row.start_offset is None:
+            return Awaited()
+        offsets = range(row.first_awaited_offset or 0, (row.last_awaited_offset or 0) + 1)
+        start = log.start if log.may_be_compacted else row.start_offset
+        return Awaited(offsets, row.awaited_count).select(start, log.deleted_below)
+
+    def _count_unpaired(self) -> int:
+        judgement = self._judgement
+        windows = judgement.windows
+        fates = OutputFate.UNMATCHED, OutputFate.UNCHECKED, OutputFate.SURPLUS
+        count = sum(map(judgement.count, fates))
+        if windows.tables:
+            # The rows of the records that had arrived, and have left Kafka, have no partner either.
+            arrived_count = sum(row.arrived_count or 0 for row in windows.earlier.inputs.values())
+            older_count = max(arrived_count - judgement.count(Recount.DUE), 0)
+            count = max(count - older_count * windows.entry.outputs_per_input.min, 0)
+        return count + sum(log.end for log in windows.letter_logs)
+
+    def _count_unread(self) -> int:
+        """Counts the offsets of the output that are not whole or not stable, and that may be new."""
+        windows = self._judgement.windows
+        undecided_count = windows.earlier.undecided_output_count
+        count = sum(log.end - log.stable_end for log in windows.outputs)
+        if undecided_count is None or not windows.timeline.is_output_cut:
+            return count + sum(log.start for log in windows.outputs)
+        for log in windows.outputs:
+            count += max(log.start - windows.earlier.get_seen_end(log), 0)
+        return count + undecided_count

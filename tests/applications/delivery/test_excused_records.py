@@ -1,0 +1,161 @@
+"""How many records a pipeline has lost if retention or the cleaner has taken some, and when that finding ends."""
+
+import random
+
+import pytest
+
+from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
+from tests.applications.simulated import Broker
+from tests.support.builders import Rec
+
+pytestmark = pytest.mark.slow
+
+
+class Relay(Pipeline):
+    """Has one input and one output partition, and one record in each batch."""
+
+    def __init__(self, broker, name):
+        super().__init__(broker, name, "plain", starts="earliest")
+        self.input, self.output = self.inputs[0], self.outputs[0]
+
+    def receive(self, *ids):
+        for event_id in ids:
+            self.broker.append(self.input, [Rec(event_id.encode())])
+        return self
+
+    def write(self, *ids):
+        for event_id in ids:
+            self.broker.append(self.output, [Rec(event_id.encode())])
+        return self
+
+    def commit(self):
+        self.broker.commit(self.name, {self.input: self.broker.get_end(self.input)})
+        return self
+
+    def relay(self, ids, lost=""):
+        return self.receive(*ids).write(*(own for own in ids if own not in lost)).commit()
+
+    def clean(self, partition, *offsets):
+        batches = self.broker.logs[partition]
+        batches[:] = [batch for batch in batches if batch.offset not in offsets]
+        self.broker.cleaner_offsets[partition] = self.broker.get_end(partition)
+        return self
+
+    def expire(self, partition):
+        self.broker.log_starts[partition] = self.broker.get_end(partition)
+        return self
+
+
+def write_with_any_times(relay):
+    """The first kept output seems days older than the removed ones."""
+    broker = relay.broker
+    relay.relay("a")
+    broker.now_ms += 3 * MAX_DELAY_MS
+    relay.relay("b")
+    broker.now_ms += 3 * MAX_DELAY_MS
+    relay.receive(*"cdef")
+    now_ms = broker.now_ms
+    for event_id, age in zip("cdef", (0, 900, 0, 500), strict=True):
+        broker.now_ms = now_ms - age * MAX_DELAY_MS
+        relay.write(event_id)
+    broker.now_ms = now_ms + 1_000
+    broker.log_starts[relay.output] = 3
+    return relay.commit()
+
+
+@pytest.fixture(scope="module")
+def nights(spark, tmp_path_factory):
+    broker, root = Broker(random.Random(0)), tmp_path_factory.mktemp("excused")
+    names = [
+        "thinned",
+        "repaired_thinned",
+        "seen",
+        "thinned_input",
+        "stalled",
+        "unordered",
+        "spelled",
+        "short",
+    ]
+    relays = [Relay(broker, name) for name in names]
+    thinned, repaired, seen, thinned_input, stalled, unordered, spelled, short = relays
+    write_with_any_times(unordered)
+    unique = Relay(broker, "unique").relay("abcdef")
+    unique.settings["deduplicates"] = True
+    relays.append(unique)
+    for relay in (thinned, repaired):
+        relay.relay("abcdefg", lost="cde").clean(relay.output, 1)
+    seen.relay("abcdef")
+    thinned_input.relay("abcdef", lost="cd").clean(thinned_input.input, 1)
+    stalled.relay("ab").receive(*"cde")
+    spelled.receive(*"abc").write(*"aBc").commit()
+    broker.now_ms += 3 * MAX_DELAY_MS
+    short.relay("abc", lost="b")
+    first = Night(spark, root, relays)
+
+    thinned.write("c")
+    repaired.write(*"cde")
+    seen.relay("ghi", lost="h").clean(seen.output, 1, 2, 3)
+    unique.expire(unique.input).relay("ghi", lost="h").clean(unique.output, 1, 2, 3)
+    thinned_input.write("c").clean(thinned_input.input, 3)
+    stalled.expire(stalled.input).write("c").relay("f")
+    broker.now_ms += 3 * MAX_DELAY_MS
+    return first, Night(spark, root, [own for own in relays if own not in (unordered, spelled)])
+
+
+def describe_loss(night, name):
+    """Returns the proven number, and the offsets of the candidates."""
+    finding = night.findings[name]["lost"]
+    assert finding["certainty"] == "proven"
+    return finding["record_count"], sorted({record[2] for record in finding["records"]})
+
+
+def test_a_hole_excuses_one_record(nights):
+    assert describe_loss(nights[0], "thinned") == (3, [1, 2, 3, 4])
+    assert not nights[0].findings["thinned"]["lost"]["exact"]
+    assert [nights[0].count("thinned", name) for name in ("arrived", "unchecked")] == [3, 1]
+
+
+def test_each_repaired_candidate_lowers_the_number_until_the_loss_ends(nights):
+    assert describe_loss(nights[1], "thinned") == (2, [1, 3, 4])
+    assert nights[1].findings["repaired_thinned"]["lost"]["status"] == "resolved"
+
+
+def test_an_output_that_a_run_has_seen_excuses_no_later_record(nights):
+    assert not nights[0].findings["seen"]
+    assert describe_loss(nights[1], "seen") == (1, [7])
+
+
+def test_a_missing_record_that_may_repeat_a_removed_one_does_not_pass(nights):
+    finding = nights[1].findings["unique"]["lost"]
+    assert (finding["record_count"], finding["certainty"]) == (1, "consistent_with")
+    assert "unique" in {doubt.get("group_id") for doubt in nights[1].result.summary["doubts"]}
+
+
+def test_a_record_that_compaction_has_left_needs_its_output(nights):
+    assert describe_loss(nights[0], "thinned_input") == (2, [2, 3])
+    assert nights[0].count("thinned_input", "unchecked") == 1
+
+
+def test_the_cleaner_does_not_repair_a_loss(nights):
+    assert describe_loss(nights[1], "thinned_input") == (1, [3])
+
+
+def test_waiting_records_that_expire_are_lost_unless_an_output_can_be_theirs(nights):
+    assert set(nights[0].findings["stalled"]) == {"stalled"}
+    assert describe_loss(nights[1], "stalled") == (2, [2, 3, 4])
+
+
+def test_unordered_timestamps_date_no_cut(nights):
+    assert not nights[0].findings["unordered"]
+    assert not nights[0].list_obstacles("unordered")
+
+
+def test_another_spelling_proves_nothing_and_does_not_pass(nights):
+    (finding,) = nights[0].all_findings["spelled"]
+    assert (finding["class"], finding["certainty"]) == ("lost", "consistent_with")
+    assert "spelled" in {doubt.get("group_id") for doubt in nights[0].result.summary["doubts"]}
+
+
+def test_a_pipeline_that_has_decided_nothing_does_not_pass(nights):
+    assert nights[0].list_obstacles("short") == {"undecided"}
+    assert describe_loss(nights[1], "short") == (1, [1])

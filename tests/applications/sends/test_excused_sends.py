@@ -1,0 +1,86 @@
+"""How many sends are lost if retention has taken some, or their source has changed, and when that finding ends."""
+
+import random
+
+import pytest
+
+from tests.applications.sends.simulated_producers import OUTBOX, Audit, Sender, encode
+from tests.applications.simulated import Broker
+
+pytestmark = pytest.mark.slow
+
+
+def lose_beside_quiet_partition(sender):
+    """Retention has removed the only record of its second partition."""
+    quiet = sender.name, 1
+    sender.send("a").note("quiet")
+    sender.broker.append(quiet, [encode("quiet")])
+    sender.broker.log_starts[quiet] = 1
+    return sender.drop("x", "y", "z").send("b")
+
+
+@pytest.fixture(scope="module")
+def nights(spark, tmp_path_factory):
+    broker, root = Broker(random.Random(0)), tmp_path_factory.mktemp("excused-sends")
+    quiet = lose_beside_quiet_partition(Sender(broker, "quiet", OUTBOX))
+    purged = Sender(broker, "purged", OUTBOX).send("a").drop("x", "y", "z")
+    export = Sender(broker, "export", OUTBOX).send("a", "b")
+    shared = Sender(broker, "shared").send("a", "b").lose_tail("a").send("c")
+    drill = Sender(broker, "drill")
+    drill.write("a", "b")
+    drill.send("a", "b", "c")
+    ahead = Sender(broker, "ahead", OUTBOX).send("a").drop("x").send("b")
+    for row in ahead.rows:
+        row["time"] += 5 * 3_600_000
+    export.wait().write("c", "d")
+    export.wait()
+    first = Audit(spark, root, [quiet, purged, export, shared, drill, ahead])
+    candidates = first.list_missing_ids("quiet")
+
+    quiet.write("x", "y", "z")
+    purged.delete_rows("a", "x", "y", "z").write("x")
+    export.send("e").wait()
+    return first, Audit(spark, root, [quiet, purged, export]), candidates
+
+
+def test_a_quiet_partition_excuses_only_its_own_offsets(nights):
+    first, second, candidates = nights
+    assert first.list_faults("quiet") == [("lost", 3)]
+    assert first.count("quiet") == {"arrived": 2, "missing": 3, "unchecked": 1}
+    assert candidates == ["quiet", "x", "y", "z"]
+    assert [row["status"] for row in second.findings["quiet"]] == ["resolved"]
+
+
+def test_waiting_rows_that_are_deleted_are_lost_unless_a_record_can_be_theirs(nights):
+    first, second, _ = nights
+    assert (first.list_faults("purged"), second.list_faults("purged")) == (
+        [("stalled", 3)],
+        [("lost", 2)],
+    )
+    assert "resolved" not in {row["status"] for row in second.findings["purged"]}
+
+
+def test_a_source_that_has_stopped_does_not_pass_until_it_goes_on(nights):
+    first, second, _ = nights
+    assert (first.list_faults("export"), second.list_faults("export")) == ([("stalled?", None)], [])
+    assert first.rows["export"]["after_source_count"] == 2
+
+
+def test_an_earlier_row_with_the_same_id_does_not_hide_a_lost_one(nights):
+    first = nights[0]
+    assert (first.list_faults("shared"), first.list_causes("shared")) == (
+        [("lost?", 1)],
+        ["maybe_same_id"],
+    )
+    assert "shared" in {doubt.get("group_id") for doubt in first.run.summary["doubts"]}
+
+
+def test_records_before_the_first_acknowledged_offset_are_no_repeats(nights):
+    assert nights[0].list_faults("drill") == []
+
+
+def test_times_after_the_copy_keep_no_send_pending(nights):
+    assert (nights[0].list_faults("ahead"), nights[0].rows["ahead"]["obstacle"]) == (
+        [("lost?", 1)],
+        "not_due",
+    )
