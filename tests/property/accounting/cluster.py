@@ -20,7 +20,7 @@ from tests.property.accounting.system import MINUTE_MS, System, find_copy_ms, fi
 from tests.property.accounting.truth import Truth, take_stock
 from tests.property.accounting.verdicts import Verdict, read_verdicts
 
-MAX_ASKED_SYSTEMS = 2
+MAX_ASKED_SYSTEMS = 3
 """Each `trace` reads all declared topics, tables and files. So only a small cluster is asked about single records."""
 _ONLY_THE_USER_KNOWS = {Hardship.OLD_ROWS, Hardship.STOPPED_EXPORT}
 _TERMS = Terms("nothing is lost", "shop", "2099-12-31")

@@ -118,7 +118,8 @@ def only_a_repair_ends_a_finding(trial: Trial) -> Iterator[str]:
             if is_resolved and truth.lost_count > before.truth.lost_count + _count_dropped(trial):
                 yield f"night {number} calls a stall repaired whose records are lost"
         is_repair_plain = repaired_count and not truth.lost_count and truth.is_whole
-        if is_repair_plain and verdict.list_proven("lost"):
+        # A run that replaces the previous one may no longer know which records that one has missed.
+        if is_repair_plain and verdict.list_proven("lost") and not trial.plan.mode.repeats_run_id:
             yield f"night {number} keeps a loss open, although its copy shows the repair"
 
 

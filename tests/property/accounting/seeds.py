@@ -9,7 +9,7 @@ CI_NIGHT_COUNT = 2
 CI_SEEDS = (
     *(1407, 5602, 8618, 13615, 14413, 19212, 22209, 25217, 27013, 27206, 29216, 32014),
     *(4436, 5021, 12624, 32835, 35833),
-    *(1295, 34097),
+    *(1295, 29095, 34097),
 )
 """Three clusters. The seeds were chosen so that each hardship meets a fault that it can hide, or a healthy system."""
 _ASKED_INTERVAL = 25
