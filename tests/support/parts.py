@@ -25,7 +25,11 @@ PARTS = {
         "broker/test_services.py",
         "broker/test_streams.py",
     ),
-    "broker-pipelines": ("broker/test_running_pipelines.py", "broker/test_table_recipes.py"),
+    "broker-pipelines": (
+        "broker/test_running_pipelines.py",
+        "broker/test_table_recipes.py",
+        "broker/test_working_shop.py",
+    ),
     "broker-mirrors": ("broker/test_mirror_maker.py",),
     "broker-connectors": ("broker/test_connectors.py",),
     "broker-changes": (
