@@ -498,7 +498,9 @@ class DeclaredApplication(WithoutBlanks):
         return self.compares_ids and not self.deduplicates
 
     def may_repeat_into(self, topics: Iterable[str | None]) -> bool:
-        return self.delivery == "at_least_once" and not set(self.output_topics).isdisjoint(topics)
+        """Whether the readers of some topics wait for its repeats. Producers are compared first in any case."""
+        may_repeat = self.producer is not None or self.delivery == "at_least_once"
+        return may_repeat and not set(self.output_topics).isdisjoint(topics)
 
     def is_only_writer(self, declared: Iterable[DeclaredApplication]) -> bool:
         """Whether every output needs an input. Without an upper limit, the application may also write by a timer."""

@@ -1,4 +1,4 @@
-"""Hands the repeats that `at_least_once` allows in a topic to the pipelines that read it.
+"""Hands the repeats of a producer, and those that `at_least_once` allows a pipeline, to the pipelines that read them.
 
 A relay sends an order twice, which its declaration allows. If the next service then writes two payments, it has
 repeated the order, although each input record has exactly one output.
