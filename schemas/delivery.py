@@ -35,6 +35,7 @@ class MissingCause(StrEnum):
     NEVER_ARRIVED = "never_arrived"
     BEYOND_REMOVED = "beyond_removed"
     LEFT_INPUT = "left_input"
+    MAYBE_COMPACTED = "maybe_compacted"
     MAYBE_OTHER_SPELLING = "maybe_other_spelling"
     MAYBE_REMOVED = "maybe_removed"
     PASSED_UNSEEN = "passed_unseen"

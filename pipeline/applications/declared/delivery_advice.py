@@ -67,8 +67,8 @@ FIND_REWIND_CAUSE = (
     "causes. If more duplicates are still to come, it also names their offsets."
 )
 REMOVE_INPUT_REPEATS = (
-    "Its input has repeats, which `at_least_once` allows their writer. Make this application remove them, and declare "
-    "`deduplicates: true`. If its own readers tolerate them, declare `delivery: at_least_once` for it too."
+    "Its input has repeats. If their writer may send them, make this application remove them, and declare "
+    "`deduplicates: true`. If its own readers tolerate them, declare `delivery: at_least_once` for it."
 )
 _FORMER_TOPIC = (
     "The present topic has other records at these offsets, so do not read them from Kafka. If you need the records, "
@@ -299,7 +299,11 @@ def _describe_write(entry: DeclaredApplication, causes: Collection[MissingCause]
         write += f" {_SKIP_DELETED}"
     if entry.dead_letters:
         write += " Leave out the records that are among the dead letters."
-    if MissingCause.PASSED_UNSEEN in causes or set(causes) == {MissingCause.LEFT_INPUT}:
+    have_left_input = causes and set(causes) <= {
+        MissingCause.LEFT_INPUT,
+        MissingCause.MAYBE_COMPACTED,
+    }
+    if MissingCause.PASSED_UNSEEN in causes or have_left_input:
         write = (
             "Kafka no longer has the records. Get them from the system that produced them, and then accept the "
             "finding. Keep the topic's retention longer than the pipeline's longest pause."

@@ -20,6 +20,7 @@ ASSUMPTIONS = {
     MissingCause.MAYBE_REMOVED: Assumption.NO_ROWS_DELETED,
     MissingCause.DELETED_OR_REPLACED: Assumption.NO_ROWS_DELETED,
     MissingCause.PASSED_UNSEEN: Assumption.OFFSETS_WERE_RECORDS,
+    MissingCause.MAYBE_COMPACTED: Assumption.OFFSETS_WERE_RECORDS,
     MissingCause.OFFSET_SHARED: Assumption.ROW_IS_OF_FORMER_TOPIC,
     MissingCause.NEW_CHECKPOINT: Assumption.SKIPPED_RECORDS_NEED_ROWS,
 }
@@ -31,6 +32,8 @@ _SENTENCES = {
     "Nothing shows which ones, so the ranges that are not exact list all candidates.",
     MissingCause.LEFT_INPUT: "An earlier run saw records wait for their output. Retention has since deleted them from "
     "the input, and the output has got too few records without an input to hold them.",
+    MissingCause.MAYBE_COMPACTED: "An earlier run saw records wait for their output, and no new output can be theirs. "
+    "Retention has since deleted them, but the cleaner may have removed them before the pipeline read them.",
     MissingCause.MAYBE_OTHER_SPELLING: "Outputs without an input have the same ids, apart from their spelling.",
     MissingCause.TOPIC_RECREATED: "The topic was deleted and created again, and the job did not begin the new topic "
     "at its start. Any rows with these offsets belong to the former topic.",

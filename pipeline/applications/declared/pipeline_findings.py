@@ -35,7 +35,12 @@ from schemas.delivery import CANDIDATE_EFFECTS, MissingCause
 from schemas.gold import Effect
 
 OLDER_ROWS = "older rows"
-_LEAST_COUNTS = (MissingCause.BEYOND_REMOVED, MissingCause.LEFT_INPUT, MissingCause.MAYBE_DUPLICATE)
+_LEAST_COUNTS = (
+    MissingCause.BEYOND_REMOVED,
+    MissingCause.LEFT_INPUT,
+    MissingCause.MAYBE_COMPACTED,
+    MissingCause.MAYBE_DUPLICATE,
+)
 """A range with one of these causes that is not exact gives only the least number of records."""
 _TITLES = {
     Effect.LOST: "{owner} is missing {records} of {topic} in its output {output}",

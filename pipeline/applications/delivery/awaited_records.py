@@ -90,8 +90,7 @@ class AwaitedRecords:
     def describe_losses(self, run: ActiveRun) -> DataFrame | None:
         """Returns `ranges.COLUMNS`."""
         entry = self._judgement.windows.entry
-        # The rows of a table may have come and gone since the earlier run.
-        cause = MissingCause.MAYBE_REMOVED if entry.tables else MissingCause.LEFT_INPUT
+        cause = self._choose_cause()
         exact = {
             key: own.offsets
             for key, own in self.lost.items()
@@ -111,14 +110,20 @@ class AwaitedRecords:
         ]
         return unite(parts) if parts else None
 
+    def _choose_cause(self) -> MissingCause:
+        windows = self._judgement.windows
+        if any(log.may_be_compacted for log in windows.inputs if log.key in self.lost):
+            return MissingCause.MAYBE_COMPACTED
+        # The rows of a table may have come and gone since the earlier run.
+        return MissingCause.MAYBE_REMOVED if windows.entry.tables else MissingCause.LEFT_INPUT
+
     def _find_gone(self, log: Log) -> Awaited:
-        """Records before the start of the pipeline need no output. Those that the cleaner has removed need none."""
+        """Records before the start of the pipeline need no output, nor do those that only the cleaner has removed."""
         row = self._judgement.windows.earlier.inputs.get(log.key)
         if row is None or not row.awaited_count or row.start_offset is None:
             return Awaited()
         offsets = range(row.first_awaited_offset or 0, (row.last_awaited_offset or 0) + 1)
-        start = log.start if log.may_be_compacted else row.start_offset
-        return Awaited(offsets, row.awaited_count).select(start, log.deleted_below)
+        return Awaited(offsets, row.awaited_count).select(row.start_offset, log.deleted_below)
 
     def _count_unpaired(self) -> int:
         judgement = self._judgement

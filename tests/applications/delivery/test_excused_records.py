@@ -87,6 +87,8 @@ def nights(spark, tmp_path_factory):
     seen.relay("abcdef")
     thinned_input.relay("abcdef", lost="cd").clean(thinned_input.input, 1)
     stalled.relay("ab").receive(*"cde")
+    compacted = Relay(broker, "stalled_and_compacted").relay("abc")
+    relays.append(compacted.clean(compacted.input, 0).receive(*"def"))
     spelled.receive(*"abc").write(*"aBc").commit()
     broker.now_ms += 3 * MAX_DELAY_MS
     short.relay("abc", lost="b")
@@ -98,6 +100,7 @@ def nights(spark, tmp_path_factory):
     unique.expire(unique.input).relay("ghi", lost="h").clean(unique.output, 1, 2, 3)
     thinned_input.write("c").clean(thinned_input.input, 3)
     stalled.expire(stalled.input).write("c").relay("f")
+    compacted.expire(compacted.input).relay("gh").clean(compacted.input, 6)
     broker.now_ms += 3 * MAX_DELAY_MS
     return first, Night(spark, root, [own for own in relays if own not in (unordered, spelled)])
 
@@ -143,6 +146,13 @@ def test_the_cleaner_does_not_repair_a_loss(nights):
 def test_waiting_records_that_expire_are_lost_unless_an_output_can_be_theirs(nights):
     assert set(nights[0].findings["stalled"]) == {"stalled"}
     assert describe_loss(nights[1], "stalled") == (2, [2, 3, 4])
+
+
+def test_waiting_records_that_the_cleaner_may_have_removed_prove_nothing_and_do_not_pass(nights):
+    name = "stalled_and_compacted"
+    finding = nights[1].findings[name]["lost"]
+    assert (finding["record_count"], finding["certainty"]) == (2, "consistent_with")
+    assert name in {doubt.get("group_id") for doubt in nights[1].result.summary["doubts"]}
 
 
 def test_unordered_timestamps_date_no_cut(nights):
