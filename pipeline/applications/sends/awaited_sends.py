@@ -46,15 +46,21 @@ def follow_awaited(
         .withColumn("send_count", F.expr("send_count - coalesce(present_count, 0)"))
         .where("send_count > 0")
     )
-    ((gone_count,),) = gone.agg(F.sum("send_count")).collect()
+    ((gone_count, first_ms),) = gone.agg(F.sum("send_count"), F.min("sent_ms")).collect()
+    if not gone_count:
+        return None
     # If ids repeat, the record of a deleted row looks like a further copy of another send.
     surplus_count = (
         match.count("own_records") - match.count("arrived") - match.count("unacknowledged")
     )
+    # An earlier run with a doubt or another id may have had the record, and not have recognised it.
+    is_earlier_firm = earlier.undecided_output_count is not None
+    other_count = match.count("new_other_records" if is_earlier_firm else "other_records")
+    since_ms = earlier.copied_ms - match.entry.max_delay if is_earlier_firm else first_ms
     unkept_count = count_unkept(
-        gone_count or 0,
-        unpaired_count=match.count("new_other_records") + surplus_count,
-        unread_count=_count_unread(match, moments, earlier),
+        gone_count,
+        unpaired_count=other_count + surplus_count,
+        unread_count=_count_unread(moments, since_ms),
     )
     if not unkept_count:
         return None
@@ -73,9 +79,8 @@ def follow_awaited(
     ).where("send_count > 0")
 
 
-def _count_unread(match: SendMatch, moments: SendMoments, earlier: EarlierRun) -> int:
+def _count_unread(moments: SendMoments, since_ms: int) -> int:
     """Counts the removed offsets that can have held one of the sends."""
-    since_ms = earlier.copied_ms - match.entry.max_delay
     return sum(
         own.offset_count for own in moments.removed if not own.is_seen or own.until_ms >= since_ms
     )

@@ -201,7 +201,7 @@ class SendCheck:
         carried = unite(carried_parts) if carried_parts else None
         judged = keep_rows(judged.withColumn("excused_count", F.expr("0L")))
         if moments.clear_ms != NEVER:
-            judged = keep_rows(excuse_removed(judged, moments.removed, self.entry.output_topics))
+            judged = keep_rows(excuse_removed(judged, moments, self.entry.output_topics))
         totals = judged.groupBy("state").agg(
             F.count("*"),
             F.min("locator.sent_ms"),

@@ -9,12 +9,8 @@ from collections.abc import Sequence
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.applications.delivery.accounting import (
-    Allowance,
-    RemovedOffsets,
-    find_shortfall,
-    list_allowances,
-)
+from pipeline.applications.delivery.accounting import Allowance, find_shortfall, list_allowances
+from pipeline.applications.sends.moments import SendMoments
 from pipeline.applications.sends.states import SendState
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.storage.tables.spark_reader import make_local_frame
@@ -29,15 +25,16 @@ _DECISIONS = (
 )
 
 
-def excuse_removed(
-    judged: DataFrame, removed: Sequence[RemovedOffsets], topics: Sequence[str]
-) -> DataFrame:
+def excuse_removed(judged: DataFrame, moments: SendMoments, topics: Sequence[str]) -> DataFrame:
     """Takes the rows of `judge_missing`, and gives `MAYBE_REMOVED` to those that the removed offsets can explain.
 
     If they cannot explain all, the others keep their state. The lost ones among them are then only candidates, and
-    `excused_count` says how many of these may have arrived.
+    `excused_count` says how many of these may have arrived. If the times of the source are wrong, nothing shows that
+    a send is as old as a removed offset, so it is `UNDATED_AND_CUT` instead.
     """
     spark = judged.sparkSession
+    removed = moments.removed
+    excused = SendState.UNDATED_AND_CUT if moments.has_wrong_times else SendState.MAYBE_REMOVED
     judged = judged.selectExpr("*", _TOPIC)
     allowances = [
         (topic, *allowance)
@@ -64,7 +61,7 @@ def excuse_removed(
     is_candidate = f"is_removable AND {_IS_LOST} AND allowed_count > 0"
     return (
         judged.join(F.broadcast(make_local_frame(spark, decisions, _DECISIONS)), "wanted_topic")
-        .withColumn("state", F.expr(f"if({is_excused}, '{SendState.MAYBE_REMOVED}', state)"))
+        .withColumn("state", F.expr(f"if({is_excused}, '{excused}', state)"))
         .withColumn("cause", F.expr(f"if({is_candidate}, '{SendCause.BEYOND_REMOVED}', cause)"))
         .withColumn("excused_count", F.expr(f"if({is_candidate}, allowed_count, 0)"))
     )

@@ -21,7 +21,13 @@ from pipeline.storage.tables.kept_rows import keep_rows
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas.sends import MISSING_SEND, UNPROVEN_CAUSES, SendCause
 
-LISTED_STATES = (SendState.LOST, *(SendState(cause.value) for cause in UNPROVEN_CAUSES))
+_MAY_STILL_ARRIVE = (SendState.BEYOND_END, SendState.UNMATCHED, SendState.COPIED_EARLY)
+"""These are stored as pending, so that a later run notices if they leave the source without a record."""
+LISTED_STATES = (
+    SendState.LOST,
+    *(SendState(cause.value) for cause in UNPROVEN_CAUSES),
+    *_MAY_STILL_ARRIVE,
+)
 _IS_LOST = f"state = '{SendState.LOST}'"
 _KEY = ["locator", "is_lost"]
 
@@ -133,6 +139,7 @@ def _group_by_locator(missing: DataFrame) -> DataFrame:
     aborted = F.when(F.col("aborted").isNotNull(), place)
     return (
         missing.where(F.col("state").isin(*map(str, LISTED_STATES)))
+        .replace(list(map(str, _MAY_STILL_ARRIVE)), SendState.PENDING.value, ["state"])
         .withColumn("is_lost", F.expr(_IS_LOST))
         .groupBy(_KEY)
         .agg(

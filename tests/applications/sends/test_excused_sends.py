@@ -30,17 +30,25 @@ def nights(spark, tmp_path_factory):
     drill.write("a", "b")
     drill.send("a", "b", "c")
     ahead = Sender(broker, "ahead", OUTBOX).send("a").drop("x").send("b")
-    for row in ahead.rows:
+    ahead_and_cut = Sender(broker, "ahead_and_cut", OUTBOX)
+    ahead_and_cut.write("purged")
+    ahead_and_cut.send("a").drop("x").send("b")
+    broker.log_starts[ahead_and_cut.name, 0] = 1
+    unstarted = Sender(broker, "unstarted", OUTBOX).drop("x", "y")
+    for row in ahead.rows + ahead_and_cut.rows:
         row["time"] += 5 * 3_600_000
     export.wait().write("c", "d")
     export.wait()
-    first = Audit(spark, root, [quiet, purged, export, shared, drill, ahead])
+    first = Audit(
+        spark, root, [quiet, purged, export, shared, drill, ahead, ahead_and_cut, unstarted]
+    )
     candidates = first.list_missing_ids("quiet")
 
     quiet.write("x", "y", "z")
     purged.delete_rows("a", "x", "y", "z").write("x")
     export.send("e").wait()
-    return first, Audit(spark, root, [quiet, purged, export]), candidates
+    unstarted.delete_rows("x", "y").send("a").wait()
+    return first, Audit(spark, root, [quiet, purged, export, unstarted]), candidates
 
 
 def test_a_quiet_partition_excuses_only_its_own_offsets(nights):
@@ -84,3 +92,13 @@ def test_times_after_the_copy_keep_no_send_pending(nights):
         [("lost?", 1)],
         "not_due",
     )
+
+
+def test_a_removed_offset_excuses_no_send_whose_time_is_wrong(nights):
+    assert nights[0].rows["ahead_and_cut"]["obstacle"] == "not_due"
+
+
+def test_rows_that_a_doubt_has_left_open_are_lost_if_they_are_deleted(nights):
+    first, second, _ = nights
+    assert first.rows["unstarted"]["obstacle"] == "no_match"
+    assert second.list_faults("unstarted") == [("lost", 2)]
