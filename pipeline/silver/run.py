@@ -52,6 +52,7 @@ class ActiveRun(NamedTuple):
     Attributes:
         counts: The number of partitions of `__transaction_state` in each copy, where it is known.
         earlier_runs: The rows of `gold.run` of the other runs that write names as this one does, oldest first.
+        replaced_run: The row of the run that had this id, if it is newer than those. Its tables are being replaced.
         hidden_names: With `redact`, only the step that has read the input has these, and only it can read payloads.
     """
 
@@ -66,6 +67,7 @@ class ActiveRun(NamedTuple):
     counts: dict[int, int | None]
     select: Select
     earlier_runs: Sequence[dict[str, Any]] = ()
+    replaced_run: dict[str, Any] | None = None
     night: Night | None = None
     cuts: Mapping[Query[Any], list[RowCount]] = MappingProxyType({})
     hidden_names: HiddenNames | None = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from types import MappingProxyType
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
@@ -58,6 +58,7 @@ class EarlierRun(NamedTuple):
         table_ids: Those that the declared tables have now.
         has_other_table: One of these differs from the id that the run has stored.
         stored_key: The `group_id` and `output` of that run's rows. They differ if the pipeline has moved.
+        is_replaced: This run has its id, and has already replaced its batches.
         former_key: The same for the last run that compared the pipeline by any settings.
     """
 
@@ -72,6 +73,7 @@ class EarlierRun(NamedTuple):
     table_ids: TableIds = ()
     has_other_table: bool = False
     stored_key: tuple[str, str] | None = None
+    is_replaced: bool = False
     former_key: tuple[str, str] | None = None
 
     @property
@@ -128,7 +130,7 @@ class EarlierRun(NamedTuple):
         """Returns the pipeline's rows of a table, or no rows if there is no earlier run."""
         if self.run_id is None:
             return make_local_frame(run.spark, [], table.ddl())
-        rows = to_frame(run.spark, run.tables.open_other(self.run_id).scan(table))
+        rows = to_frame(run.spark, open_tables(run, self.run_id).scan(table))
         group_id, output = self.stored_key or entry.key
         return rows.where(
             (F.col("group_id") == group_id) & (F.col("output") == output)
@@ -148,6 +150,16 @@ class EarlierRun(NamedTuple):
         return min(versions, key=lambda own: [version or 0 for version in own], default=None)
 
 
+def list_stored_runs(run: ActiveRun) -> list[dict[str, Any]]:
+    """Returns the rows of `gold.run` of the runs from which a comparison can continue, oldest first."""
+    return [*run.earlier_runs, run.replaced_run] if run.replaced_run else list(run.earlier_runs)
+
+
+def open_tables(run: ActiveRun, run_id: str) -> RunTables:
+    """A replaced run keeps the tables of the comparison until this run has compared all applications."""
+    return RunTables(run.output, run_id).allow_lost()
+
+
 def find_earlier_run(run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplication) -> EarlierRun:
     """Passes over the runs that had a newer copy or no result, or that compared a pipeline by other settings.
 
@@ -156,12 +168,14 @@ def find_earlier_run(run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplicat
     """
     table_ids = [read_table_id(run.spark, table) for table in entry.tables]
     former_key = None
-    for stored in reversed(run.earlier_runs):
-        tables = run.tables.open_other(stored["run_id"])
+    for stored in reversed(list_stored_runs(run)):
+        tables = open_tables(run, stored["run_id"])
         rows = _read_results(tables, _select(entry.key))
         rows = rows or _find_moved(run, tables, entry, table_ids)
         if not rows or rows[0].copied_ms > logs.copied_ms:
             continue
+        if stored is run.replaced_run and rows[0].copied_ms == logs.copied_ms:
+            continue  # A run that is repeated with its copy begins where it began before.
         key = rows[0].group_id, rows[0].output
         former_key = former_key or key
         declaration = _restate(rows[0], stored["summary"], entry)
@@ -179,7 +193,12 @@ def find_earlier_run(run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplicat
             rows = list(map(_keep_only_losses, rows))
             states = [state._replace(resume_offset=0, due_offset=0) for state in states]
         earlier = _continue_from(logs, rows, states, table_ids)
-        return earlier._replace(run_id=tables.run_id, stored_key=key, former_key=former_key)
+        return earlier._replace(
+            run_id=tables.run_id,
+            stored_key=key,
+            is_replaced=stored is run.replaced_run,
+            former_key=former_key,
+        )
     return EarlierRun(None, 0, {}, {}, {}, table_ids=table_ids, former_key=former_key)
 
 

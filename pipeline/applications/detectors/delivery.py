@@ -326,7 +326,9 @@ def _is_repaired(facts: Facts, finding: Finding) -> bool:
     if finding.is_of(UNEXPECTED):
         return bool(entry.tables) and rows[0].unexpected_count == 0
     if finding.is_of(LOST, REMOVED):
-        return _covers_ranges(rows, finding, attrgetter("decided_start_offset"))
+        is_decided = _covers_ranges(rows, finding, attrgetter("decided_start_offset"))
+        effect = Effect.LOST if finding.is_of(LOST) else Effect.REMOVED
+        return is_decided and not _has_ranges(facts, entry, finding, effect)
     if entry.tables:
         return _covers_ranges(rows, finding, attrgetter("compared_offset"))
     return False
@@ -358,8 +360,15 @@ def _is_corrected(facts: Facts, finding: Finding) -> bool:
     is_doubtful = all(row.obstacle and row.lost_count is not None for row in rows)
     if entry.version and finding.is_of(LOST) and is_doubtful:
         return True
+    return _has_ranges(facts, entry, finding, Effect.LOST, Effect.REMOVED)
+
+
+def _has_ranges(
+    facts: Facts, entry: DeclaredApplication, finding: Finding, *effects: Effect
+) -> bool:
+    """Whether this run has found one of some effects at an offset of an earlier finding."""
     missing = group_rows(
-        (row for row in list_ranges(facts) if row.effect in (Effect.LOST, Effect.REMOVED)),
+        (row for row in list_ranges(facts) if row.effect in effects),
         attrgetter("group_id", "output", "topic", "partition"),
     )
     return any(

@@ -80,7 +80,7 @@ def find_coverage(
         earlier_runs=step.list_earlier_runs(started.origin),
         past=reader.describe_past() if reader else _NO_PAST,
         described=reader.replicas if reader else None,
-    )._replace(cuts=step.cuts)
+    )._replace(cuts=step.cuts, replaced_run=step.find_replaced_run(started.origin))
     return run._replace(night=reader.describe_night(run.config.copy_started_ms)) if reader else run
 
 

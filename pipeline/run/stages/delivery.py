@@ -16,6 +16,7 @@ from pipeline.applications.delivery.carried_losses import carry_losses
 from pipeline.applications.delivery.due.asked_positions import list_asked
 from pipeline.applications.delivery.due.due_offsets import PipelineWindows
 from pipeline.applications.delivery.due.logs import OpenTransaction, PipelineLogs
+from pipeline.applications.delivery.earlier import open_tables
 from pipeline.applications.delivery.excused_outputs import find_unexcused_loss
 from pipeline.applications.delivery.excuses import excuse_losses, may_have_excuses
 from pipeline.applications.delivery.judgement import PipelineJudgement
@@ -375,7 +376,7 @@ class _Stage:
         run = self._run
         by_run = group_rows(self._judgements, attrgetter("windows.earlier.run_id"))
         for run_id, judgements in by_run.items():
-            if run_id and (scan := run.tables.open_other(run_id).scan(DELIVERY_RANGE)).files:
+            if run_id and (scan := open_tables(run, run_id).scan(DELIVERY_RANGE)).files:
                 parts = [part for own in judgements for part in own.list_carried()]
                 moved = [
                     own.earlier.read(run, own.entry, DELIVERY_RANGE)

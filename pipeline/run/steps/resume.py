@@ -58,6 +58,7 @@ def resume_run(step: AuditStep, earlier: StepRecord) -> tuple[ActiveRun, StepRec
         counts=state.counts,
         select=step.open_queries(tables),
         earlier_runs=step.list_earlier_runs(origin),
+        replaced_run=step.find_replaced_run(origin),
         night=state.night,
         cuts=step.cuts,
         memo=Memo(),

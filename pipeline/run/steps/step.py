@@ -77,6 +77,11 @@ class AuditStep:
         comparable = find_comparable_runs(self.history, origin.redaction)
         return [row for row in comparable if row["run_id"] != origin.run_id]
 
+    def find_replaced_run(self, origin: Origin) -> dict[str, Any] | None:
+        """Returns the newest completed run that writes names as this run does, if it has the same id."""
+        newest = find_comparable_runs(self.history, origin.redaction)[-1:]
+        return next((row for row in newest if row["run_id"] == origin.run_id), None)
+
     def summarise_timing(self) -> Timing:
         """Returns `timing` for the summary."""
         return {

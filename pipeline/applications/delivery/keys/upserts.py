@@ -23,7 +23,7 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.due.selection import DueSelection, InputRecords
-from pipeline.applications.delivery.earlier import EarlierRun
+from pipeline.applications.delivery.earlier import EarlierRun, list_stored_runs
 from pipeline.applications.delivery.keys import upsert_totals
 from pipeline.applications.delivery.keys.key_states import (
     HAS_OLDER_ROW,
@@ -273,7 +273,7 @@ def _read_earlier_losses(
     has_other_input = earlier.has_truncated_input or earlier.recreated_topics
     if not (earlier.run_id and has_losses) or has_other_input:
         return None
-    stored = next(row for row in run.earlier_runs if row["run_id"] == earlier.run_id)
+    stored = next(row for row in list_stored_runs(run) if row["run_id"] == earlier.run_id)
     timing = json.loads(stored["summary"]).get("timing", {})
     ended_ms = (timing.get("now_ms") or ALWAYS) + timing.get("elapsed_s", 0) * 1000
     if ended_ms + run.config.clock_skew_ms > copied_ms:

@@ -108,7 +108,7 @@ def _add_uncompared(
     zones = zones._replace(uncompared=range(end))
     if start is None or windows.entry.selects_records or log.may_be_compacted:
         return zones
-    if earlier and earlier.pending_count:
+    if earlier and earlier.pending_count and not windows.earlier.is_replaced:
         pending = range(max(earlier.due_offset or 0, start), min(earlier.end_offset or 0, end))
         zones = zones._replace(once_pending=pending)
     if not judgement.has_only_records[log.topic]:
