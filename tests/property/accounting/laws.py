@@ -77,9 +77,8 @@ def _list_places(finding: Finding, *, only_exact: bool) -> set[Place]:
 
 
 def a_healthy_system_passes(trial: Trial) -> Iterator[str]:
-    """With one run id, each night is a first night."""
     plan = trial.plan
-    if plan.hardships & _MAY_PREVENT_PASS or plan.mode.repeats_run_id:
+    if plan.hardships & _MAY_PREVENT_PASS:
         return
     has_gaps = plan.mode.is_incremental and Hardship.SHORT_RETENTION in plan.hardships
     for number, (truth, verdict, is_accepted, _) in enumerate(trial.nights[1:], 2):
@@ -107,7 +106,10 @@ def only_a_repair_ends_a_finding(trial: Trial) -> Iterator[str]:
         for labels, owed_count in owed_counts.items() if not truth.is_healthy else ():
             if (count := verdict.count_proven(*labels)) < owed_count:
                 yield f"night {number} keeps {count} of {owed_count} proven {labels[0]} records"
-        if any(row.end_reason == EndReason.DECLARATION_CHANGED for row in verdict.findings):
+        is_left = truth.lost_count or truth.surplus_count or truth.stalled_count
+        if is_left and any(
+            row.end_reason == EndReason.DECLARATION_CHANGED for row in verdict.findings
+        ):
             yield f"night {number} ends a finding, although only the name of a file or a table has changed"
         if before.verdict.list_proven("stalled"):
             if truth.stalled_count and verdict.has_passed:
@@ -118,8 +120,7 @@ def only_a_repair_ends_a_finding(trial: Trial) -> Iterator[str]:
             if is_resolved and truth.lost_count > before.truth.lost_count + _count_dropped(trial):
                 yield f"night {number} calls a stall repaired whose records are lost"
         is_repair_plain = repaired_count and not truth.lost_count and truth.is_whole
-        # A run that replaces the previous one may no longer know which records that one has missed.
-        if is_repair_plain and verdict.list_proven("lost") and not trial.plan.mode.repeats_run_id:
+        if is_repair_plain and verdict.list_proven("lost"):
             yield f"night {number} keeps a loss open, although its copy shows the repair"
 
 

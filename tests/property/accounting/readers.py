@@ -183,6 +183,11 @@ class TableWriter(Reader):
         for duty in self.duties:
             duty.outputs = []
 
+    def repair(self) -> None:
+        """A new table that gets the rows of all records is as good as the old one."""
+        super().repair()
+        self.is_table_replaced = False
+
     def _format_positions(self) -> dict[str, dict[int, int]]:
         return {self.orders.name: {key[1]: offset for key, offset in self.positions.items()}}
 

@@ -65,8 +65,7 @@ def take_stock(system: System, night: int) -> list[Truth]:
     """Returns the truth of each declared application. Call it once for each night, because it notes what is seen."""
     stocks = [_Stock(system, application, night) for application in system.applications]
     truths = [stock.summarise() for stock in stocks]
-    # A run that the next one replaces need not hand on what it has seen.
-    for stock in stocks if not system.plan.mode.repeats_run_id else ():
+    for stock in stocks:
         stock.note_sightings()
     return truths
 
@@ -218,15 +217,29 @@ class _Stock:
     def _count_plain_repeats(self) -> int:
         """If the repeat began at the producer, only its source shows that."""
         sources = {duty.event for duty in self._system.producer.duties if duty.has_input}
+        if self._application.style in (Style.TABLE_BY_OFFSET, Style.SPARK_JOB):
+            sources = set()  # Such a table owes a row to each offset.
         id_counts = Counter(duty.event.id for duty in self._duties)
-        return sum(
-            len(duty.outputs) > 1
+        repeated = [
+            duty
+            for duty in self._list_checkable()
+            if len(duty.outputs) > 1
             and id_counts[duty.event.id] == 1
             and all(entry.is_present for entry in duty.inputs + duty.outputs)
             and all(entry.time_ms < self._old_ms for entry in duty.outputs)
             and (len(duty.inputs) == 1 or duty.event in sources)
-            for duty in self._list_checkable()
-        )
+        ]
+        return len(repeated) - self._count_excused_repeats(repeated)
+
+    def _count_excused_repeats(self, repeated: list[Duty]) -> int:
+        """In a compacted input, each removed offset can have held a record with the id of one further output."""
+        if self._is_producer or Hardship.COMPACTED_INPUT not in self._application.hardships:
+            return 0
+        orders = self._application.orders
+        cleaned = orders.broker.cleaner_offsets
+        places = (duty.inputs[0].place for duty in repeated)
+        compacted_count = sum(place[2] < cleaned.get(place[:2], 0) for place in places)
+        return min(compacted_count, sum(not entry.is_present for entry in orders.entries))
 
     def _list_blind_spots(self) -> Iterable[str]:
         application, duties = self._application, self._duties
