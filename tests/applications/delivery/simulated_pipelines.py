@@ -132,13 +132,14 @@ class Night:
     `findings` has one of each class, and prefers a current one.
     """
 
-    def __init__(self, spark, root, pipelines, **settings):
+    def __init__(self, spark, root, pipelines, run_id=None, **settings):
         broker = pipelines[0].broker
         broker.now_ms += 2_000
-        self.copied_ms, run_id = broker.now_ms, f"night-{broker.now_ms}"
+        self.copied_ms, name = broker.now_ms, f"night-{broker.now_ms}"
+        run_id = run_id or name
         self.result = run_audit(
             spark,
-            broker.write(root / run_id, is_running=True),
+            broker.write(root / name, is_running=True),
             root / "output",
             run_id=run_id,
             incremental=True,

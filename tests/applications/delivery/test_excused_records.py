@@ -169,3 +169,19 @@ def test_another_spelling_proves_nothing_and_does_not_pass(nights):
 def test_a_pipeline_that_has_decided_nothing_does_not_pass(nights):
     assert nights[0].list_obstacles("short") == {"undecided"}
     assert describe_loss(nights[1], "short") == (1, [1])
+
+
+def test_a_repeated_run_id_keeps_the_waiting_and_the_lost_records(spark, tmp_path):
+    broker = Broker(random.Random(0))
+    stalled = Relay(broker, "stalled").relay("ab").receive(*"cde")
+    lossy = Relay(broker, "lossy").relay("abcd", lost="bc")
+    broker.now_ms += 3 * MAX_DELAY_MS
+    Night(spark, tmp_path, [stalled, lossy], run_id="nightly")
+
+    stalled.expire(stalled.input).relay("f")
+    lossy.clean(lossy.input, 1).relay("e")
+    broker.now_ms += 3 * MAX_DELAY_MS
+    second = Night(spark, tmp_path, [stalled, lossy], run_id="nightly")
+    assert describe_loss(second, "stalled") == (3, [2, 3, 4])
+    assert describe_loss(second, "lossy") == (2, [1, 2])
+    assert second.count("lossy", "lost") == 2
