@@ -108,10 +108,10 @@ def test_the_extent_grows_only_with_new_damage(night, later, extent):
         ({"ratio": 2}, "declaration_changed"),
         ({"ratio": None}, "not_seen"),
         ({"listed_start_offset": 99}, "open"),
-        ({"listed_start_offset": 100}, "records_gone"),
+        ({"listed_start_offset": 100}, "open"),
     ],
 )
-def test_a_loss_lasts_as_long_as_its_declaration_and_its_output(night, changes, state):
+def test_a_loss_lasts_as_long_as_its_declaration_whatever_retention_deletes(night, changes, state):
     grown = night(2, make_loss(), log_end_offset=200)
     assert list_states(night(1, make_loss()), grown, night(3, **changes)) == {
         "missing_output": state
