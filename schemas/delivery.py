@@ -517,6 +517,12 @@ DELIVERY_OUTPUT = Table(
         ),
         Column("due_offset", "long", "The records below this offset are decided."),
         Column("end_offset", "long", "The end of the log."),
+        Column(
+            "stable_end_offset",
+            "long",
+            "Where a `read_committed` consumer stops. Null for a producer.",
+            True,
+        ),
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),

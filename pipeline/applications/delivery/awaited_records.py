@@ -9,6 +9,7 @@ A table with offsets shows this itself (`lake/table_zones.py`).
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 
 from pipeline.applications.delivery import accounting
 from pipeline.applications.delivery.due.logs import Log
@@ -54,7 +55,8 @@ class AwaitedRecords:
         lost: Those that the pipeline has passed.
     """
 
-    def __init__(self, judgement: PipelineJudgement) -> None:
+    def __init__(self, judgement: PipelineJudgement, result: DataFrame) -> None:
+        """Takes the pipeline's rows of the comparison."""
         self._judgement = judgement
         self.lost: dict[Partition, Awaited] = {}
         self._undecided: dict[Partition, Awaited] = {}
@@ -66,8 +68,9 @@ class AwaitedRecords:
         gone = {log: own for log in windows.inputs if (own := self._find_gone(log)).record_count}
         left_count = sum(own.record_count for own in gone.values())
         if left_count:
+            unpaired_count = self._count_unpaired() - self._count_older_unpaired(result)
             left_count = accounting.count_unkept(
-                left_count, unpaired_count=self._count_unpaired(), unread_count=self._count_unread()
+                left_count, unpaired_count=unpaired_count, unread_count=self._count_unread()
             )
         for log, own in gone.items():
             own = own._replace(record_count=min(own.record_count, left_count))
@@ -136,6 +139,24 @@ class AwaitedRecords:
             older_count = max(arrived_count - judgement.count(Recount.DUE), 0)
             count = max(count - older_count * windows.entry.outputs_per_input.min, 0)
         return count + sum(log.end for log in windows.letter_logs)
+
+    def _count_older_unpaired(self, result: DataFrame) -> int:
+        """Counts the outputs without an input that the earlier run had read, and found to be of no waiting record."""
+        earlier = self._judgement.windows.earlier
+        read = {key: range(state.stable_end_offset or 0) for key, state in earlier.outputs.items()}
+        if not (earlier.is_complete and any(read.values())):
+            return 0
+        ends = make_zones(result.sparkSession, {"": read}).selectExpr(
+            "topic", "partition", "last_offset AS last_read"
+        )
+        ((count,),) = (
+            result.where(F.col("fate") == RecordFault.UNEXPECTED.value)
+            .join(F.broadcast(ends), ["topic", "partition"])
+            .where("first_offset <= last_read")
+            .selectExpr("sum(least(last_offset, last_read) - first_offset + 1)")
+            .collect()
+        )
+        return count or 0
 
     def _count_unread(self) -> int:
         """Counts the offsets of the output that are not whole or not stable, and that may be new."""

@@ -46,6 +46,7 @@ class OutputState(NamedTuple):
     resume_offset: int
     due_offset: int
     end_offset: int
+    stable_end_offset: int | None = None
 
 
 class EarlierRun(NamedTuple):

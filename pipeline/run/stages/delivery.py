@@ -316,7 +316,7 @@ class _Stage:
                 lost = ranges.select_proven(result, losses)
             if lost is not None:
                 lost = excuse_losses(self._run, windows, lost)
-        self._awaited[judgement] = AwaitedRecords(judgement)
+        self._awaited[judgement] = AwaitedRecords(judgement, result)
         other_losses = (
             unexcused.ranges if unexcused else None,
             self._awaited[judgement].describe_losses(self._run),

@@ -87,6 +87,8 @@ def nights(spark, tmp_path_factory):
     seen.relay("abcdef")
     thinned_input.relay("abcdef", lost="cd").clean(thinned_input.input, 1)
     stalled.relay("ab").receive(*"cde")
+    cut = Relay(broker, "stalled_and_cut").relay("abc")
+    relays.append(cut.expire(cut.input).relay("d").receive(*"efg"))
     compacted = Relay(broker, "stalled_and_compacted").relay("abc")
     relays.append(compacted.clean(compacted.input, 0).receive(*"def"))
     spelled.receive(*"abc").write(*"aBc").commit()
@@ -100,6 +102,7 @@ def nights(spark, tmp_path_factory):
     unique.expire(unique.input).relay("ghi", lost="h").clean(unique.output, 1, 2, 3)
     thinned_input.write("c").clean(thinned_input.input, 3)
     stalled.expire(stalled.input).write("c").relay("f")
+    cut.expire(cut.input).write("e").relay("h")
     compacted.expire(compacted.input).relay("gh").clean(compacted.input, 6)
     broker.now_ms += 3 * MAX_DELAY_MS
     return first, Night(spark, root, [own for own in relays if own not in (unordered, spelled)])
@@ -146,6 +149,10 @@ def test_the_cleaner_does_not_repair_a_loss(nights):
 def test_waiting_records_that_expire_are_lost_unless_an_output_can_be_theirs(nights):
     assert set(nights[0].findings["stalled"]) == {"stalled"}
     assert describe_loss(nights[1], "stalled") == (2, [2, 3, 4])
+
+
+def test_an_output_that_is_older_than_the_wait_is_of_no_waiting_record(nights):
+    assert describe_loss(nights[1], "stalled_and_cut") == (2, [4, 5, 6])
 
 
 def test_waiting_records_that_the_cleaner_may_have_removed_prove_nothing_and_do_not_pass(nights):

@@ -286,6 +286,7 @@ class PipelineWindows:
             resume_offset=max(read.start, log.start, resume_offset),
             due_offset=due_offset,
             end_offset=log.end,
+            stable_end_offset=log.stable_end,
         )
 
     def open_version(self, table_number: int, version: int) -> list[tables.OpenedTable]:
