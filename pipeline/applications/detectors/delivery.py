@@ -73,6 +73,7 @@ from pipeline.model.grouping import group_rows
 from pipeline.model.premises import Premise
 from pipeline.model.query import Query
 from pipeline.model.text import format_count, plural, sanitise
+from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication, is_continued_by
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
@@ -320,7 +321,8 @@ def _is_repaired(facts: Facts, finding: Finding) -> bool:
     if entry.producer and finding.is_of(STALLED):
         return not send_findings.has_left_source(facts, entry, finding)
     if entry.producer:
-        return finding.is_of(LOST)
+        may_be_excused = (finding.first_timestamp_ms or ALWAYS) < (rows[0].checked_since_ms or 0)
+        return finding.is_of(LOST) and not may_be_excused
     if finding.is_of(STALLED) or (finding.is_of(REPEATED) and entry.has_offset_columns):
         return True
     if finding.is_of(UNEXPECTED):

@@ -369,10 +369,13 @@ class SendCheck:
                 "Set by to a unique event id",
             )
         # The finding about a source that has stopped says the same, and can be accepted.
-        has_decided = not is_new or row.arrived_count or row.has_faults or row.after_source_count
+        has_decided = not is_new or row.has_faults or row.after_source_count
+        # A send that has arrived before it was due says nothing about the others of its time.
+        first_arrived_ms = min(match.list_times("first_arrived_ms"), default=NEVER)
+        has_due_arrival = row.arrived_count and first_arrived_ms <= moments.probably_due_ms
         if doubt := doubt_undecided(
             self.entry,
-            has_decided=bool(has_decided),
+            has_decided=bool(has_decided or has_due_arrival),
             awaited_count=self._count(SendState.PENDING),
             excused_count=self._count(SendState.MAYBE_REMOVED),
         ):

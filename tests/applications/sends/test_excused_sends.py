@@ -38,17 +38,22 @@ def nights(spark, tmp_path_factory):
     for row in ahead.rows + ahead_and_cut.rows:
         row["time"] += 5 * 3_600_000
     export.wait().write("c", "d")
+    early = Sender(broker, "early", OUTBOX).drop("x").wait().send("a")
     export.wait()
+    short = Sender(broker, "short", OUTBOX).send("a").drop("x")
     first = Audit(
-        spark, root, [quiet, purged, export, shared, drill, ahead, ahead_and_cut, unstarted]
+        spark,
+        root,
+        [quiet, purged, export, shared, drill, ahead, ahead_and_cut, unstarted, early, short],
     )
     candidates = first.list_missing_ids("quiet")
 
     quiet.write("x", "y", "z")
     purged.delete_rows("a", "x", "y", "z").write("x")
     export.send("e").wait()
+    early.expire().send("b")
     unstarted.delete_rows("x", "y").send("a").wait()
-    return first, Audit(spark, root, [quiet, purged, export, unstarted]), candidates
+    return first, Audit(spark, root, [quiet, purged, export, unstarted, early]), candidates
 
 
 def test_a_quiet_partition_excuses_only_its_own_offsets(nights):
@@ -102,3 +107,12 @@ def test_rows_that_a_doubt_has_left_open_are_lost_if_they_are_deleted(nights):
     first, second, _ = nights
     assert first.rows["unstarted"]["obstacle"] == "no_match"
     assert second.list_faults("unstarted") == [("lost", 2)]
+
+
+def test_sends_that_arrived_before_they_were_due_let_no_missing_one_pass(nights):
+    assert nights[0].rows["short"]["obstacle"] == "undecided"
+
+
+def test_retention_does_not_repair_an_unproven_loss(nights):
+    first, second, _ = nights
+    assert first.list_faults("early") == second.list_faults("early") == [("lost?", 1)]
