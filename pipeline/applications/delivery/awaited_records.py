@@ -13,6 +13,7 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.delivery import accounting
 from pipeline.applications.delivery.due.logs import Log
+from pipeline.applications.delivery.excused_outputs import list_all_removed
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.overlay import make_zones
 from pipeline.applications.delivery.results.stand_ins import label
@@ -159,12 +160,13 @@ class AwaitedRecords:
         return count or 0
 
     def _count_unread(self) -> int:
-        """Counts the offsets of the output that are not whole or not stable, and that may be new."""
+        """Counts the offsets of the output that are removed or not stable, and that can have held a waiting record."""
         windows = self._judgement.windows
         undecided_count = windows.earlier.undecided_output_count
-        count = sum(log.end - log.stable_end for log in windows.outputs)
-        if undecided_count is None or not windows.timeline.is_output_cut:
-            return count + sum(log.start for log in windows.outputs)
-        for log in windows.outputs:
-            count += max(log.start - windows.earlier.get_seen_end(log), 0)
-        return count + undecided_count
+        if undecided_count is not None:
+            # The earlier run has read these, and found no output of a waiting record among them.
+            for state in windows.earlier.outputs.values():
+                undecided_count -= max((state.stable_end_offset or 0) - state.due_offset, 0)
+        removed = accounting.leave_out_decided(list_all_removed(self._judgement), undecided_count)
+        open_count = sum(log.end - log.stable_end for log in windows.outputs)
+        return open_count + sum(own.offset_count for own in removed)

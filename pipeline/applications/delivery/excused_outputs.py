@@ -37,10 +37,10 @@ class UnexcusedLoss(NamedTuple):
 def list_removed_outputs(judgement: PipelineJudgement) -> list[RemovedOffsets]:
     """Returns the removed offsets that can have held the output of a record that no earlier run has decided."""
     undecided_count = judgement.windows.earlier.undecided_output_count
-    return accounting.leave_out_decided(_list_all_removed(judgement), undecided_count)
+    return accounting.leave_out_decided(list_all_removed(judgement), undecided_count)
 
 
-def _list_all_removed(judgement: PipelineJudgement) -> list[RemovedOffsets]:
+def list_all_removed(judgement: PipelineJudgement) -> list[RemovedOffsets]:
     windows = judgement.windows
     holes = {}
     for log in windows.outputs:
@@ -94,7 +94,7 @@ def find_unexcused_loss(judgement: PipelineJudgement, result: DataFrame) -> Unex
     if not judgement.may_repeat_removed_ids:
         return _find_loss(judgement, result, removed, MissingCause.BEYOND_REMOVED)
     # The output of a duplicate is that of its first copy, which may be of any age.
-    of_any_age = [own._replace(until_ms=ALWAYS) for own in _list_all_removed(judgement)]
+    of_any_age = [own._replace(until_ms=ALWAYS) for own in list_all_removed(judgement)]
     proven = _find_loss(judgement, result, of_any_age, MissingCause.BEYOND_REMOVED)
     return proven or _find_loss(judgement, result, removed, MissingCause.MAYBE_DUPLICATE)
 

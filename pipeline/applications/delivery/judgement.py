@@ -398,6 +398,12 @@ class PipelineJudgement:
             row.arrived_count or row.removed_count or row.topic_generation for row in rows.values()
         )
 
+    @property
+    def _may_have_late_repairs(self) -> bool:
+        """Whether a new output may repair an earlier loss, whose input is gone."""
+        has_losses = any(row.lost_count for row in self._earlier.inputs.values())
+        return has_losses and any(log.start for log in self.windows.inputs)
+
     def _note(self, obstacle: DeliveryObstacle, text: str) -> None:
         self.doubt = self.doubt or (obstacle, text)
 
@@ -428,7 +434,7 @@ class PipelineJudgement:
         if has_aborted_rows and self._entry.compares_ids and windows.is_copy_outdated:
             self._note(DeliveryObstacle.NOT_COPIED, _OUTDATED_COPY)
             yield RecordFault.ABORTED
-        if windows.absent or not self.is_only_writer:
+        if windows.absent or not self.is_only_writer or self._may_have_late_repairs:
             yield RecordFault.UNEXPECTED
         for log in self._logs.values():
             if not log.is_intact:

@@ -64,7 +64,7 @@ _COUNTS_OF_ID = {
 }
 _COUNTS_OF_ALIKE_IDS = {
     "stray_outputs": "is_target AND in_source + in_aborted = 0",
-    "stray_inputs": f"{_IS_INPUT} AND in_target = 0",
+    "stray_inputs": f"{_IS_INPUT} AND in_target < greatest(least, 1) * in_source",
 }
 """Ids with the same `hash_high` differ at most in their spelling."""
 _PASSED = "(earlier_inputs + due_inputs - passed_repeats)"
@@ -133,7 +133,7 @@ _IS_EXACT = f"""CASE fate
   ELSE fate NOT IN {_CANDIDATES} END"""
 _REMARK = f"""CASE fate
   WHEN '{ComparisonSign.UNDECODED}' THEN remark
-  WHEN '{RecordFault.LOST}' THEN IF(in_target = 0 AND stray_outputs > 0, '{RESPELLED}', NULL)
+  WHEN '{RecordFault.LOST}' THEN IF(stray_outputs > 0, '{RESPELLED}', NULL)
   WHEN '{RecordFault.REPEATED}'
     THEN IF(in_aborted > 0 AND in_target <= most * (in_source + in_aborted), '{RESENT}', NULL)
   WHEN '{RecordFault.ABORTED}' THEN IF({_HAS_EACH_ATTEMPT}, '{RESENT}', NULL)

@@ -84,18 +84,26 @@ def nights(spark, tmp_path_factory):
     relays.append(unique)
     for relay in (thinned, repaired):
         relay.relay("abcdefg", lost="cde").clean(relay.output, 1)
+    late = Relay(broker, "repaired_late").relay("abc", lost="b")
+    relays.append(late)
     seen.relay("abcdef")
     thinned_input.relay("abcdef", lost="cd").clean(thinned_input.input, 1)
     stalled.relay("ab").receive(*"cde")
     cut = Relay(broker, "stalled_and_cut").relay("abc")
-    relays.append(cut.expire(cut.input).relay("d").receive(*"efg"))
+    both_cut = Relay(broker, "stalled_and_both_cut").relay("abc")
+    relays += [own.expire(own.input).relay("d").receive(*"efg") for own in (cut, both_cut)]
     compacted = Relay(broker, "stalled_and_compacted").relay("abc")
     relays.append(compacted.clean(compacted.input, 0).receive(*"def"))
     spelled.receive(*"abc").write(*"aBc").commit()
+    twins = Relay(broker, "spelled_twins").relay("a")
     broker.now_ms += 3 * MAX_DELAY_MS
+    relays.append(twins.receive(*"bb").write(*"bB").commit())
+    broker.now_ms += 3 * MAX_DELAY_MS
+    twins.relay("c")
     short.relay("abc", lost="b")
     first = Night(spark, root, relays)
 
+    late.expire(late.input).write("b").relay("d")
     thinned.write("c")
     repaired.write(*"cde")
     seen.relay("ghi", lost="h").clean(seen.output, 1, 2, 3)
@@ -103,9 +111,13 @@ def nights(spark, tmp_path_factory):
     thinned_input.write("c").clean(thinned_input.input, 3)
     stalled.expire(stalled.input).write("c").relay("f")
     cut.expire(cut.input).write("e").relay("h")
+    both_cut.expire(both_cut.input).expire(both_cut.output).write("e").relay("h")
     compacted.expire(compacted.input).relay("gh").clean(compacted.input, 6)
     broker.now_ms += 3 * MAX_DELAY_MS
-    return first, Night(spark, root, [own for own in relays if own not in (unordered, spelled)])
+    late.relay("e")
+    return first, Night(
+        spark, root, [own for own in relays if own not in (unordered, spelled, twins)]
+    )
 
 
 def describe_loss(night, name):
@@ -142,6 +154,10 @@ def test_a_record_that_compaction_has_left_needs_its_output(nights):
     assert nights[0].count("thinned_input", "unchecked") == 1
 
 
+def test_a_repair_whose_input_is_gone_is_not_unexpected(nights):
+    assert set(nights[1].findings["repaired_late"]) == {"lost"}
+
+
 def test_the_cleaner_does_not_repair_a_loss(nights):
     assert describe_loss(nights[1], "thinned_input") == (1, [3])
 
@@ -151,8 +167,9 @@ def test_waiting_records_that_expire_are_lost_unless_an_output_can_be_theirs(nig
     assert describe_loss(nights[1], "stalled") == (2, [2, 3, 4])
 
 
-def test_an_output_that_is_older_than_the_wait_is_of_no_waiting_record(nights):
-    assert describe_loss(nights[1], "stalled_and_cut") == (2, [4, 5, 6])
+@pytest.mark.parametrize("name", ["stalled_and_cut", "stalled_and_both_cut"])
+def test_an_output_that_is_older_than_the_wait_is_of_no_waiting_record(nights, name):
+    assert describe_loss(nights[1], name) == (2, [4, 5, 6])
 
 
 def test_waiting_records_that_the_cleaner_may_have_removed_prove_nothing_and_do_not_pass(nights):
@@ -171,6 +188,11 @@ def test_another_spelling_proves_nothing_and_does_not_pass(nights):
     (finding,) = nights[0].all_findings["spelled"]
     assert (finding["class"], finding["certainty"]) == ("lost", "consistent_with")
     assert "spelled" in {doubt.get("group_id") for doubt in nights[0].result.summary["doubts"]}
+
+
+def test_another_spelling_of_a_shared_id_is_not_unexpected(nights):
+    assert set(nights[0].findings["spelled_twins"]) == {"lost"}
+    assert nights[0].findings["spelled_twins"]["lost"]["certainty"] == "consistent_with"
 
 
 def test_a_pipeline_that_has_decided_nothing_does_not_pass(nights):

@@ -185,7 +185,11 @@ class TableWriter(Reader):
 
     def repair(self) -> None:
         """A new table that gets the rows of all records is as good as the old one."""
-        super().repair()
+        if self.style is Style.TABLE_BY_ID:
+            super().repair()
+        else:
+            lost = [duty for duty in self.duties if duty.is_lost]
+            self._write([(duty, record) for duty in lost for record in duty.inputs])
         self.is_table_replaced = False
 
     def _format_positions(self) -> dict[str, dict[int, int]]:
