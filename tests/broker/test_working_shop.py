@@ -325,7 +325,9 @@ def test_later_nights_leave_unchecked_only_what_the_cleaner_has_removed(
         assert night.count("checkout", "arrived") > 0
         assert night.count("checkout", "unchecked") == night.count("archive", "unchecked") == 0
         cleaned_count = night.after.cleaned_count - earlier.before.cleaned_count
-        assert night.count("billing", "unchecked") <= cleaned_count
+        # A record that an earlier night has excused stays unchecked while the input has it.
+        carried_count = earlier.count("billing", "excused")
+        assert night.count("billing", "unchecked") <= carried_count + cleaned_count
 
 
 def test_the_fourth_night_proves_both_losses(nights: list[Night]) -> None:
