@@ -66,14 +66,16 @@ class AwaitedRecords:
         # The record of a duplicate needs no output of its own, and a deleted row leaves no trace.
         if not entry.compares_ids or entry.deduplicates or entry.deletes == "allowed":
             return
-        gone = {log: own for log in windows.inputs if (own := self._find_gone(log)).record_count}
-        left_count = sum(own.record_count for own in gone.values())
+        expired = {
+            log: own for log in windows.inputs if (own := self._find_expired(log)).record_count
+        }
+        left_count = sum(own.record_count for own in expired.values())
         if left_count:
             unpaired_count = self._count_unpaired() - self._count_older_unpaired(result)
             left_count = accounting.count_unkept(
                 left_count, unpaired_count=unpaired_count, unread_count=self._count_unread()
             )
-        for log, own in gone.items():
+        for log, own in expired.items():
             own = own._replace(record_count=min(own.record_count, left_count))
             left_count -= own.record_count
             passed = 0
@@ -121,7 +123,7 @@ class AwaitedRecords:
         # The rows of a table may have come and gone since the earlier run.
         return MissingCause.MAYBE_REMOVED if windows.entry.tables else MissingCause.LEFT_INPUT
 
-    def _find_gone(self, log: Log) -> Awaited:
+    def _find_expired(self, log: Log) -> Awaited:
         """Records before the start of the pipeline need no output, nor do those that only the cleaner has removed."""
         row = self._judgement.windows.earlier.inputs.get(log.key)
         if row is None or not row.awaited_count or row.start_offset is None:

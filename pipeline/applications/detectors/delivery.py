@@ -311,18 +311,32 @@ def _format_declaration(config: Config, finding: Finding) -> str | None:
 
 
 def _is_repaired(facts: Facts, finding: Finding) -> bool:
-    """A late output repairs a loss. Surplus rows can be deleted from a table, but not from a topic."""
     entry = _find_entry(facts.config, finding)
-    rows = list_rows(facts, entry) if entry else []
-    if entry and entry.producer and finding.is_of(LOST) and not finding.assumes:
-        return send_findings.has_arrived(facts, entry, finding)
-    if not entry or any(row.obstacle for row in rows) or replaced_tables.is_about_one(finding):
+    if entry is None:
         return False
-    if entry.producer and finding.is_of(STALLED):
-        return not send_findings.has_left_source(facts, entry, finding)
     if entry.producer:
-        may_be_excused = (finding.first_timestamp_ms or ALWAYS) < (rows[0].checked_since_ms or 0)
-        return finding.is_of(LOST) and not may_be_excused
+        return _is_producer_repaired(facts, entry, finding)
+    return _is_pipeline_repaired(facts, entry, finding)
+
+
+def _is_producer_repaired(facts: Facts, entry: DeclaredApplication, finding: Finding) -> bool:
+    """A proven loss ends when its sends arrive, and an unproven one when a run without a doubt has checked its time."""
+    if finding.is_of(LOST) and not finding.assumes:
+        return send_findings.has_arrived(facts, entry, finding)
+    rows = list_rows(facts, entry)
+    if any(row.obstacle for row in rows):
+        return False
+    if finding.is_of(STALLED):
+        return not send_findings.has_left_source(facts, entry, finding)
+    may_be_excused = (finding.first_timestamp_ms or ALWAYS) < (rows[0].checked_since_ms or 0)
+    return finding.is_of(LOST) and not may_be_excused
+
+
+def _is_pipeline_repaired(facts: Facts, entry: DeclaredApplication, finding: Finding) -> bool:
+    """A late output repairs a loss. Surplus rows can be deleted from a table, but not from a topic."""
+    rows = list_rows(facts, entry)
+    if any(row.obstacle for row in rows) or replaced_tables.is_about_one(finding):
+        return False
     if finding.is_of(STALLED) or (finding.is_of(REPEATED) and entry.has_offset_columns):
         return True
     if finding.is_of(UNEXPECTED):

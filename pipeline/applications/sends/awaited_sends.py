@@ -41,12 +41,12 @@ def follow_awaited(
         .groupBy("sent_ms")
         .agg(F.count_distinct(*ID).alias("present_count"))
     )
-    gone = keep_rows(
+    deleted = keep_rows(
         awaited.join(present, "sent_ms", "left")
         .withColumn("send_count", F.expr("send_count - coalesce(present_count, 0)"))
         .where("send_count > 0")
     )
-    ((gone_count, first_ms),) = gone.agg(F.sum("send_count"), F.min("sent_ms")).collect()
+    ((gone_count, first_ms),) = deleted.agg(F.sum("send_count"), F.min("sent_ms")).collect()
     if not gone_count:
         return None
     # If ids repeat, the record of a deleted row looks like a further copy of another send.
@@ -68,7 +68,7 @@ def follow_awaited(
     cause = f"""CASE WHEN sent_ms > {moments.due_ms} THEN cause
         WHEN {_format_was_gone(match, moments, all_logs, earlier)} THEN '{SendCause.LEFT_SOURCE}'
         ELSE '{SendCause.WAITING}' END"""
-    return gone.selectExpr(
+    return deleted.selectExpr(
         f"{LOCATOR} AS locator",
         f"{cause} AS cause",
         "string(NULL) AS origin",

@@ -196,8 +196,8 @@ class SendCheck:
             judged = nights.keep_lost(judged, losses)
             carried_parts.append(losses)
         if earlier and earlier.has_awaited:
-            gone = follow_awaited(match, stored, moments, self._logs, self._earlier)
-            carried_parts += [] if gone is None else [gone]
+            unkept = follow_awaited(match, stored, moments, self._logs, self._earlier)
+            carried_parts += [] if unkept is None else [unkept]
         carried = unite(carried_parts) if carried_parts else None
         judged = keep_rows(judged.withColumn("excused_count", F.expr("0L")))
         if moments.clear_ms != NEVER:
