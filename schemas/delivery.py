@@ -30,11 +30,16 @@ class DeliveryObstacle(StrEnum):
 
 
 class MissingCause(StrEnum):
-    """Why an output lacks a record. `docs/reference/pipeline-tables.md` explains the values."""
+    """Why an output lacks a record. `docs/reference/pipeline-tables.md` explains the values.
+
+    Only `BEYOND_COMPACTED` is about repeated records.
+    """
 
     NEVER_ARRIVED = "never_arrived"
     BEYOND_REMOVED = "beyond_removed"
+    BEYOND_COMPACTED = "beyond_compacted"
     LEFT_INPUT = "left_input"
+    MAYBE_OUTPUT_REMOVED = "maybe_output_removed"
     MAYBE_COMPACTED = "maybe_compacted"
     MAYBE_OTHER_SPELLING = "maybe_other_spelling"
     MAYBE_REMOVED = "maybe_removed"
@@ -416,8 +421,14 @@ DELIVERY = Table(
         Column(
             "undecided_output_count",
             "long",
-            "At most so many records of the output topics belong to input that is pending, or newer than this run. "
-            "Each partition has the total. Null if that is not known.",
+            "At most so many offsets of the output topics, below their `undecided_offset`, belong to input that is "
+            "pending or newer than this run. Each partition has the total. Null if that is not known.",
+            True,
+        ),
+        Column(
+            "spare_output_count",
+            "long",
+            "So many of them are left if each excused record has had its output.",
             True,
         ),
         Column(
@@ -521,6 +532,12 @@ DELIVERY_OUTPUT = Table(
             "stable_end_offset",
             "long",
             "Where a `read_committed` consumer stops. Null for a producer.",
+            True,
+        ),
+        Column(
+            "undecided_offset",
+            "long",
+            "The first record that may belong to input that is not decided. Null for a producer, where it is the end.",
             True,
         ),
     ),

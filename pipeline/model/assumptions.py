@@ -437,8 +437,13 @@ class Assumption(Enum):
         "If the table has one row for each key, declare `upserts: true`.",
     )
     IS_FIRST_OF_ID = Terms(
-        "These records do not repeat events that retention has removed from the input and the output.",
-        "a duplicate that came after its first copy had expired",
+        "No other record with the same id has delivered the events of these records.",
+        "a duplicate whose first copy has expired",
+        "Ask a consumer of the output whether it has these events.",
+    )
+    OUTPUTS_WERE_KEPT = Terms(
+        "Retention and compaction have not removed the outputs of these records.",
+        "a pipeline whose clock is behind, or the loss of other records that were taken for removed",
         "Ask a consumer of the output whether it has these events.",
     )
     SKIPPED_RECORDS_NEED_ROWS = Terms(

@@ -126,6 +126,7 @@ class Delivery(NamedTuple):
     excused_count: int | None = None
     excused_end_offset: int | None = None
     undecided_output_count: int | None = None
+    spare_output_count: int | None = None
     source_end_ms: int | None = None
     after_source_count: int | None = None
     has_other_writers: bool | None = None

@@ -31,6 +31,10 @@ CHECK_CANDIDATES = (
     "which ones they lack before you write any of them again. In a compacted topic, an old record that you write again "
     "replaces the newer value of its key."
 )
+CHECK_REPEATS = (
+    "The ranges that are not exact are only candidates. Some of them may belong to another event with the same id, so "
+    "compare the outputs of each id before you remove any."
+)
 UNRELIABLE = (
     "Do not repair by the ranges that are unreliable. An earlier run picked them from several candidates, so the "
     "affected records may be in no range. Set `by` to a unique id, and audit into a new output folder."

@@ -17,6 +17,7 @@ ASSUMPTIONS = {
     MissingCause.MAYBE_DEAD_LETTER: Assumption.NO_DEAD_LETTER,
     MissingCause.KEY_DELETED: Assumption.KEEPS_DELETED_KEYS,
     MissingCause.MAYBE_DUPLICATE: Assumption.IS_FIRST_OF_ID,
+    MissingCause.MAYBE_OUTPUT_REMOVED: Assumption.OUTPUTS_WERE_KEPT,
     MissingCause.MAYBE_REMOVED: Assumption.NO_ROWS_DELETED,
     MissingCause.DELETED_OR_REPLACED: Assumption.NO_ROWS_DELETED,
     MissingCause.PASSED_UNSEEN: Assumption.OFFSETS_WERE_RECORDS,
@@ -30,6 +31,10 @@ _MAX_OPERATIONS = 5
 _SENTENCES = {
     MissingCause.BEYOND_REMOVED: "Retention or compaction has removed some outputs, but fewer than are missing. "
     "Nothing shows which ones, so the ranges that are not exact list all candidates.",
+    MissingCause.BEYOND_COMPACTED: "Compaction may have removed other input records with the same ids, but fewer than "
+    "there are further outputs. Nothing shows which ones, so the ranges that are not exact list all candidates.",
+    MissingCause.MAYBE_OUTPUT_REMOVED: "Retention or compaction has removed some outputs. These were too old to be "
+    "theirs, or have already excused other missing records.",
     MissingCause.LEFT_INPUT: "An earlier run saw records wait for their output. Retention has since deleted them from "
     "the input, and the output has got too few records without an input to hold them.",
     MissingCause.MAYBE_COMPACTED: "An earlier run saw records wait for their output, and no new output can be theirs. "

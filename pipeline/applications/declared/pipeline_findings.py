@@ -10,6 +10,7 @@ from pipeline.applications.declared.aborted_losses import find_aborted_loss
 from pipeline.applications.declared.batch_causes import BatchesAtRanges, find_batches
 from pipeline.applications.declared.candidates import (
     CHECK_CANDIDATES,
+    CHECK_REPEATS,
     IDS_REPEAT,
     NARROW_CANDIDATES,
     select_covered,
@@ -37,7 +38,9 @@ from schemas.gold import Effect
 OLDER_ROWS = "older rows"
 _LEAST_COUNTS = (
     MissingCause.BEYOND_REMOVED,
+    MissingCause.BEYOND_COMPACTED,
     MissingCause.LEFT_INPUT,
+    MissingCause.MAYBE_OUTPUT_REMOVED,
     MissingCause.MAYBE_COMPACTED,
     MissingCause.MAYBE_DUPLICATE,
 )
@@ -149,7 +152,8 @@ def _name_candidates(
     if not covered:
         candidates = []
     elif finding.is_lower_bound:
-        finding = replace(finding, advice=Advice(CHECK_CANDIDATES, finding.advice))
+        check = CHECK_REPEATS if effect == Effect.REPEATED else CHECK_CANDIDATES
+        finding = replace(finding, advice=Advice(check, finding.advice))
     else:
         finding = replace(
             finding,

@@ -40,8 +40,9 @@ MAX_ALLOWANCES = 4
 
 
 class Holes(NamedTuple):
-    """The offsets that the cleaner has removed from a log, before and after the end that the earlier run saw."""
+    """The offsets that the cleaner has removed from a log: before, between and after its `EarlierRun.get_borders`."""
 
+    decided_count: int = 0
     seen_count: int = 0
     unseen_count: int = 0
 
@@ -51,12 +52,14 @@ class RemovedOffsets(NamedTuple):
 
     Attributes:
         is_seen: They lie below the end that the earlier run saw.
+        is_decided: They also lie below the first output that it has left undecided.
     """
 
     topic: str
     offset_count: int
     until_ms: int
     is_seen: bool = False
+    is_decided: bool = False
 
 
 class Allowance(NamedTuple):
@@ -98,23 +101,34 @@ def list_removed(
         removed += _list_deleted(log, earlier, copied_ms, first_ms.get(log.replica_id))
     first_ms = date_first_records(cleaned)
     for log in cleaned:
-        seen_count, unseen_count = holes[log.key]
-        seen_part = log._replace(start=min(log.start, earlier.get_seen_end(log)))
-        for part, count, is_seen in ((seen_part, seen_count, True), (log, unseen_count, False)):
-            until_ms = earlier.date_cut(part, copied_ms, first_ms.get(log.replica_id))
-            removed.append(RemovedOffsets(log.topic, count, until_ms, is_seen))
+        removed += _list_cleaned(
+            log, holes[log.key], earlier, copied_ms, first_ms.get(log.replica_id)
+        )
     return [own for own in removed if own.offset_count]
+
+
+def _list_cleaned(
+    log: Log, holes: Holes, earlier: EarlierRun, copied_ms: int, first_kept_ms: int | None
+) -> Iterator[RemovedOffsets]:
+    seen_part = log._replace(start=min(log.start, earlier.get_borders(log).seen_end))
+    seen_ms = earlier.date_cut(seen_part, copied_ms, first_kept_ms)
+    yield RemovedOffsets(log.topic, holes.decided_count, seen_ms, is_seen=True, is_decided=True)
+    yield RemovedOffsets(log.topic, holes.seen_count, seen_ms, is_seen=True)
+    yield RemovedOffsets(
+        log.topic, holes.unseen_count, earlier.date_cut(log, copied_ms, first_kept_ms)
+    )
 
 
 def _list_deleted(
     log: Log, earlier: EarlierRun, copied_ms: int, first_kept_ms: int | None
 ) -> Iterator[RemovedOffsets]:
-    """Divides the offsets below the start of a log at the start and the end that the earlier run saw."""
+    """Divides the offsets below the start of a log at the start and the borders that it had in the earlier run."""
     state = earlier.outputs.get(log.key)
-    borders = (state.start_offset, state.end_offset) if state else ()
+    decided_end, seen_end = earlier.get_borders(log)
+    borders = sorted((state.start_offset, decided_end, seen_end)) if state else ()
     for start, end in pairwise([0, *(min(border, log.start) for border in borders), log.start]):
         until_ms = earlier.date_cut(log._replace(start=end), copied_ms, first_kept_ms)
-        yield RemovedOffsets(log.topic, end - start, until_ms, end <= earlier.get_seen_end(log))
+        yield RemovedOffsets(log.topic, end - start, until_ms, end <= seen_end, end <= decided_end)
 
 
 def leave_out_decided(
@@ -123,14 +137,14 @@ def leave_out_decided(
     """An offset that an earlier run has seen excuses no other record than its own.
 
     Args:
-        undecided_count: At most so many of those offsets belong to records that the run has not decided. None means
-            that any of them can.
+        undecided_count: At most so many of the offsets with `is_decided` belong to records that the run has not
+            decided, for example because they were gone already. None means that any of them can.
     """
     if undecided_count is None:
         return list(removed)
     left = []
     for own in sorted(removed, key=attrgetter("until_ms"), reverse=True):
-        if own.is_seen:
+        if own.is_decided:
             own = own._replace(offset_count=min(own.offset_count, undecided_count))
             undecided_count -= own.offset_count
         if own.offset_count:

@@ -3,9 +3,10 @@
 For example, a pipeline stands at offset 30, and the 20 records up to offset 49 wait. By the next run, the log starts at
 offset 50, and the pipeline has gone on from there. If each new output belongs to a later record, the 20 are lost.
 
-A table with offsets shows this itself (`lake/table_zones.py`).
+A table with offsets shows this itself (`lake/table_zones.py` and `lake/awaited_rows.py`).
 """
 
+from collections.abc import Collection
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame
@@ -27,7 +28,7 @@ from pipeline.applications.records.fates import (
 from pipeline.model.keys import Partition
 from pipeline.silver.run import ActiveRun
 from pipeline.spark.unions import unite
-from schemas.delivery import MissingCause
+from schemas.delivery import MissingCause, OutputCount
 
 
 class Awaited(NamedTuple):
@@ -49,6 +50,19 @@ class Awaited(NamedTuple):
         return Awaited(offsets, self.record_count + later.record_count)
 
 
+def choose_cause(judgement: PipelineJudgement, keys: Collection[Partition]) -> MissingCause:
+    """Takes the input partitions that have lost awaited records."""
+    windows = judgement.windows
+    if any(log.may_be_compacted for log in windows.inputs if log.key in keys):
+        return MissingCause.MAYBE_COMPACTED
+    if windows.entry.deduplicates:
+        return (
+            MissingCause.MAYBE_DUPLICATE
+        )  # A newer duplicate may now pass for the input of their output.
+    # The rows of a table may have come and gone since the earlier run.
+    return MissingCause.MAYBE_REMOVED if windows.entry.tables else MissingCause.LEFT_INPUT
+
+
 class AwaitedRecords:
     """The records of one pipeline that have left the input without an output.
 
@@ -63,15 +77,15 @@ class AwaitedRecords:
         self._undecided: dict[Partition, Awaited] = {}
         windows = judgement.windows
         entry = windows.entry
-        # The record of a duplicate needs no output of its own, and a deleted row leaves no trace.
-        if not entry.compares_ids or entry.deduplicates or entry.deletes == "allowed":
+        # A deleted row leaves no trace.
+        if not entry.compares_ids or entry.deletes == "allowed":
             return
         expired = {
             log: own for log in windows.inputs if (own := self._find_expired(log)).record_count
         }
         left_count = sum(own.record_count for own in expired.values())
         if left_count:
-            unpaired_count = self._count_unpaired() - self._count_older_unpaired(result)
+            unpaired_count = self._count_new_unpaired(result)
             left_count = accounting.count_unkept(
                 left_count, unpaired_count=unpaired_count, unread_count=self._count_unread()
             )
@@ -96,7 +110,7 @@ class AwaitedRecords:
     def describe_losses(self, run: ActiveRun) -> DataFrame | None:
         """Returns `ranges.COLUMNS`."""
         entry = self._judgement.windows.entry
-        cause = self._choose_cause()
+        cause = choose_cause(self._judgement, self.lost)
         exact = {
             key: own.offsets
             for key, own in self.lost.items()
@@ -116,38 +130,50 @@ class AwaitedRecords:
         ]
         return unite(parts) if parts else None
 
-    def _choose_cause(self) -> MissingCause:
-        windows = self._judgement.windows
-        if any(log.may_be_compacted for log in windows.inputs if log.key in self.lost):
-            return MissingCause.MAYBE_COMPACTED
-        # The rows of a table may have come and gone since the earlier run.
-        return MissingCause.MAYBE_REMOVED if windows.entry.tables else MissingCause.LEFT_INPUT
-
     def _find_expired(self, log: Log) -> Awaited:
         """Records before the start of the pipeline need no output, nor do those that only the cleaner has removed."""
-        row = self._judgement.windows.earlier.inputs.get(log.key)
-        if row is None or not row.awaited_count or row.start_offset is None:
+        windows = self._judgement.windows
+        row, start = windows.earlier.inputs.get(log.key), windows.find_start(log)
+        if row is None or not row.awaited_count or start is None:
             return Awaited()
         offsets = range(row.first_awaited_offset or 0, (row.last_awaited_offset or 0) + 1)
-        return Awaited(offsets, row.awaited_count).select(row.start_offset, log.deleted_below)
+        return Awaited(offsets, row.awaited_count).select(start, log.deleted_below)
 
-    def _count_unpaired(self) -> int:
+    def _count_new_unpaired(self, result: DataFrame) -> int:
+        """Counts the outputs and the dead letters that have come since the earlier run, and may be of such records."""
         judgement = self._judgement
         windows = judgement.windows
         fates = OutputFate.UNMATCHED, OutputFate.UNCHECKED, OutputFate.SURPLUS
         count = sum(map(judgement.count, fates))
-        if windows.tables:
-            # The rows of the records that had arrived, and have left Kafka, have no partner either.
-            arrived_count = sum(row.arrived_count or 0 for row in windows.earlier.inputs.values())
-            older_count = max(arrived_count - judgement.count(Recount.DUE), 0)
-            count = max(count - older_count * windows.entry.outputs_per_input.min, 0)
-        return count + sum(log.end for log in windows.letter_logs)
+        count -= self._count_older_rows() if windows.tables else self._count_older_unpaired(result)
+        count = max(count, 0) + sum(log.end for log in windows.letter_logs)
+        if windows.entry.deduplicates:
+            # Each of these may have become the partner of the output of a waiting record.
+            count += sum(row.input_replaced_count or 0 for row in windows.earlier.inputs.values())
+        return count
+
+    def _count_older_rows(self) -> int:
+        """Counts the rows that the table had in the earlier run, and whose input has left Kafka."""
+        windows = self._judgement.windows
+        rows = windows.earlier.inputs
+        most = windows.entry.outputs_per_input.max
+        if most is None or windows.earlier.has_other_table:
+            return 0
+        kept_count = self._judgement.count(Recount.DUE)
+        for log in windows.inputs:
+            if row := rows.get(log.key):
+                kept = range(max(row.due_offset or 0, log.deleted_below), row.end_offset or 0)
+                kept_count += min(len(kept), row.pending_count or 0)
+        row_count = sum(
+            getattr(row, own.column) or 0 for row in rows.values() for own in OutputCount
+        )
+        return max(row_count - kept_count * most, 0)
 
     def _count_older_unpaired(self, result: DataFrame) -> int:
         """Counts the outputs without an input that the earlier run had read, and found to be of no waiting record."""
         earlier = self._judgement.windows.earlier
         read = {key: range(state.stable_end_offset or 0) for key, state in earlier.outputs.items()}
-        if not (earlier.is_complete and any(read.values())):
+        if earlier.unread_output_count is None or not any(read.values()):
             return 0
         ends = make_zones(result.sparkSession, {"": read}).selectExpr(
             "topic", "partition", "last_offset AS last_read"
@@ -164,11 +190,10 @@ class AwaitedRecords:
     def _count_unread(self) -> int:
         """Counts the offsets of the output that are removed or not stable, and that can have held a waiting record."""
         windows = self._judgement.windows
-        undecided_count = windows.earlier.undecided_output_count
-        if undecided_count is not None:
-            # The earlier run has read these, and found no output of a waiting record among them.
-            for state in windows.earlier.outputs.values():
-                undecided_count -= max((state.stable_end_offset or 0) - state.due_offset, 0)
-        removed = accounting.leave_out_decided(list_all_removed(self._judgement), undecided_count)
+        # In what the earlier run has read, it found no output of a waiting record.
+        removed = [
+            own._replace(is_decided=own.is_seen) for own in list_all_removed(self._judgement)
+        ]
+        removed = accounting.leave_out_decided(removed, windows.earlier.unread_output_count)
         open_count = sum(log.end - log.stable_end for log in windows.outputs)
         return open_count + sum(own.offset_count for own in removed)

@@ -67,7 +67,7 @@ def carry_losses(
                 windows.entry,
                 left,
                 MissingCause.BEYOND_REMOVED,
-                lost_count=lost_count,
+                fault_count=lost_count,
                 is_exact=False,
             )
         )

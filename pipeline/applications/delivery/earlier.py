@@ -47,6 +47,14 @@ class OutputState(NamedTuple):
     due_offset: int
     end_offset: int
     stable_end_offset: int | None = None
+    undecided_offset: int | None = None
+
+
+class Borders(NamedTuple):
+    """The earlier run has seen an output below `seen_end`, and has decided its records below `decided_end`."""
+
+    decided_end: int = 0
+    seen_end: int = 0
 
 
 class EarlierRun(NamedTuple):
@@ -101,14 +109,31 @@ class EarlierRun(NamedTuple):
             return self.get_due_offset(log)
         return max((own.end_offset for own in self.get_compared_ranges(log.key)), default=0)
 
-    def get_seen_end(self, log: Log) -> int:
-        """Returns the end that an output had."""
+    def get_borders(self, log: Log) -> Borders:
         state = self.outputs.get(log.key)
-        return state.end_offset if state else 0
+        if state is None:
+            return Borders()
+        decided_end = state.end_offset if state.undecided_offset is None else state.undecided_offset
+        return Borders(decided_end, state.end_offset)
+
+    @property
+    def unread_output_count(self) -> int | None:
+        """At most so many offsets that the run has seen hold the output of a record that it awaited."""
+        count = next((row.undecided_output_count for row in self.all_inputs.values()), None)
+        if count is None:
+            return None
+        states = self.outputs.values()
+        return count + sum(state.end_offset - (state.stable_end_offset or 0) for state in states)
 
     @property
     def undecided_output_count(self) -> int | None:
+        """Is None after a doubt, because the records of that run are then decided again."""
         counts = (row.undecided_output_count for row in self.all_inputs.values())
+        return next(counts, None) if self.is_complete else None
+
+    @property
+    def spare_output_count(self) -> int | None:
+        counts = (row.spare_output_count for row in self.all_inputs.values())
         return next(counts, None) if self.is_complete else None
 
     def date_cut(self, log: Log, copied_ms: int, first_kept_ms: int | None) -> int:

@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame
@@ -11,15 +12,18 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.delivery import accounting
 from pipeline.applications.delivery.accounting import Allowance, Holes, RemovedOffsets
+from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.overlay import Zone, make_zones
 from pipeline.applications.delivery.results.stand_ins import describe_shortfall, split_count
 from pipeline.applications.records.fates import (
+    HOLE_SIGNS,
     ComparisonSign,
     FaultCandidate,
     InputFate,
     OutputFate,
 )
+from pipeline.applications.records.request import LogWindow
 from pipeline.model.keys import Partition
 from pipeline.replay.log_coverage import ALWAYS, NEVER
 from schemas.delivery import MissingCause
@@ -34,69 +38,84 @@ class UnexcusedLoss(NamedTuple):
     counts: Mapping[Partition, int]
 
 
-def list_removed_outputs(judgement: PipelineJudgement) -> list[RemovedOffsets]:
-    """Returns the removed offsets that can have held the output of a record that no earlier run has decided."""
-    undecided_count = judgement.windows.earlier.undecided_output_count
-    return accounting.leave_out_decided(list_all_removed(judgement), undecided_count)
-
-
 def list_all_removed(judgement: PipelineJudgement) -> list[RemovedOffsets]:
     windows = judgement.windows
-    holes = {}
-    for log in windows.outputs:
-        if judgement.is_whole:
-            holes[log.key] = Holes(
-                judgement.count_in_output(ComparisonSign.SEEN_HOLE, log.key),
-                judgement.count_in_output(ComparisonSign.UNSEEN_HOLE, log.key),
-            )
-        else:
-            # The compacted part was not read, so each of its offsets may be a hole.
-            border = min(max(windows.earlier.get_seen_end(log), log.readable_start), log.start)
-            holes[log.key] = Holes(border - log.readable_start, log.start - border)
     return accounting.list_removed(
         windows.outputs,
-        holes,
+        {log.key: _count_holes(judgement, log) for log in windows.outputs},
         windows.earlier,
         copied_ms=windows.logs.copied_ms,
         date_first_records=windows.timeline.date_first_records,
     )
 
 
-def count_undecided_outputs(judgement: PipelineJudgement) -> int:
-    """Returns `undecided_output_count` of `silver.delivery`."""
+def _count_holes(judgement: PipelineJudgement, log: Log) -> Holes:
+    if judgement.is_whole:
+        return Holes(*(judgement.count_in_output(sign, log.key) for sign in HOLE_SIGNS))
+    # The compacted part was not read, so each of its offsets may be a hole.
+    borders = judgement.windows.earlier.get_borders(log)
+    inner = (min(max(border, log.readable_start), log.start) for border in borders)
+    return Holes(*(end - start for start, end in pairwise([log.readable_start, *inner, log.start])))
+
+
+def count_undecided_outputs(judgement: PipelineJudgement) -> tuple[int, int]:
+    """Returns `undecided_output_count` and `spare_output_count` of `silver.delivery`."""
+    earlier = judgement.windows.earlier
+    unmatched_count = 0 if judgement.is_only_writer else judgement.count(OutputFate.UNMATCHED)
+    if not judgement.windows.timeline.is_output_cut:
+        return unmatched_count, unmatched_count
+    all_removed = list_all_removed(judgement)
+    removed = accounting.leave_out_decided(all_removed, earlier.undecided_output_count)
+    spare = accounting.leave_out_decided(all_removed, earlier.spare_output_count)
+    left_count = sum(own.offset_count for own in spare) - judgement.count(InputFate.MAYBE_REMOVED)
+    return (
+        unmatched_count + _count_maybe_pending(judgement, removed),
+        unmatched_count + min(_count_maybe_pending(judgement, spare), max(left_count, 0)),
+    )
+
+
+def _count_maybe_pending(judgement: PipelineJudgement, removed: Sequence[RemovedOffsets]) -> int:
+    """The output of a pending record may be gone already, or may have gone since the earlier run."""
     windows = judgement.windows
-    count = 0
-    for state in judgement.list_output_states():
-        ahead = judgement.find_first_ahead(Partition(state.topic, state.partition))
-        count += state.end_offset - min(state.due_offset, ALWAYS if ahead is None else ahead)
-    if not judgement.is_only_writer:
-        count += judgement.count(OutputFate.UNMATCHED)
-    if not windows.timeline.is_output_cut:
-        return count
-    # The output of a pending record may be gone already, or may have gone since the earlier run.
     is_still_awaited = any(
         awaited.start < (row.end_offset or 0)
         for key, row in windows.earlier.inputs.items()
-        if (awaited := judgement.find_extent(InputFate.AWAITED, key))
+        for fate in (InputFate.AWAITED, InputFate.MAYBE_AWAITED)
+        if (awaited := judgement.find_extent(fate, key))
     )
-    return count + sum(
+    return sum(
         own.offset_count
-        for own in list_removed_outputs(judgement)
+        for own in removed
         if windows.timeline.may_hold_pending(own.until_ms) or is_still_awaited
     )
 
 
 def find_unexcused_loss(judgement: PipelineJudgement, result: DataFrame) -> UnexcusedLoss | None:
-    """Takes the pipeline's rows of the comparison. It starts no Spark job unless outputs may have been removed."""
+    """Takes the pipeline's rows of the comparison. It starts no Spark job unless outputs may have been removed.
+
+    If it proves no loss, it looks for one that only an unlikely excuse covers. That one is reported as not proven.
+    """
     if not (judgement.count(InputFate.MAYBE_REMOVED) and judgement.can_prove_loss):
         return None
-    removed = list_removed_outputs(judgement)
-    if not judgement.may_repeat_removed_ids:
-        return _find_loss(judgement, result, removed, MissingCause.BEYOND_REMOVED)
-    # The output of a duplicate is that of its first copy, which may be of any age.
-    of_any_age = [own._replace(until_ms=ALWAYS) for own in list_all_removed(judgement)]
-    proven = _find_loss(judgement, result, of_any_age, MissingCause.BEYOND_REMOVED)
-    return proven or _find_loss(judgement, result, removed, MissingCause.MAYBE_DUPLICATE)
+    earlier = judgement.windows.earlier
+    all_removed = list_all_removed(judgement)
+    removed = accounting.leave_out_decided(all_removed, earlier.undecided_output_count)
+    spare = accounting.leave_out_decided(all_removed, earlier.spare_output_count)
+    unproven_cause = MissingCause.MAYBE_OUTPUT_REMOVED
+    if judgement.may_repeat_removed_ids:
+        # The output of a duplicate is that of its first copy, which may be of any age.
+        removed = [own._replace(until_ms=ALWAYS) for own in all_removed]
+        unproven_cause = MissingCause.MAYBE_DUPLICATE
+    if proven := _find_loss(judgement, result, removed, MissingCause.BEYOND_REMOVED):
+        return proven
+    if spare == removed and not any(map(_begins_after_cut, judgement.request.inputs)):
+        return None
+    return _find_loss(judgement, result, spare, unproven_cause)
+
+
+def _begins_after_cut(window: LogWindow) -> bool:
+    """If the first records of such an input lack their output, only a wrong clock can make the cut explain that."""
+    return window.needs_first_output and window.uncut_from == window.read.start
 
 
 def _find_loss(
@@ -113,7 +132,7 @@ def _find_loss(
         for own in accounting.list_allowances(removed)
     ]
     zones = {
-        own: _find_covered(judgement, own)
+        own: _find_covered(judgement, own, is_proof=cause is MissingCause.BEYOND_REMOVED)
         for own in allowances
         if own.excused_count < missing_count
     }
@@ -131,21 +150,21 @@ def _find_loss(
         judgement.windows.entry,
         candidates,
         cause,
-        lost_count=shortfall.lost_count,
+        fault_count=shortfall.lost_count,
         is_exact=with_same_id is None and not shortfall.allowance.excused_count,
         further_candidates=with_same_id,
     )
     return UnexcusedLoss(ranges, split_count(shortfall.lost_count, counts[shortfall.allowance]))
 
 
-def _find_covered(judgement: PipelineJudgement, allowance: Allowance) -> Zone:
+def _find_covered(judgement: PipelineJudgement, allowance: Allowance, *, is_proof: bool) -> Zone:
     """Returns the input whose output was written after the time of an allowance, and certainly before the copy."""
     windows = judgement.windows
     starts = dict.fromkeys((log.key for log in windows.inputs), 0)
     if allowance.after_ms != NEVER:
         starts = windows.timeline.find_written_after(allowance.after_ms)
         for window in judgement.request.inputs:
-            if window.needs_first_output:
+            if window.needs_first_output and (is_proof or not _begins_after_cut(window)):
                 first = judgement.find_extent(ComparisonSign.DELIVERED, window.key)
                 starts[window.key] = max(starts[window.key], first.start if first else ALWAYS)
     return {

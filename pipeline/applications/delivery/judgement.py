@@ -18,6 +18,7 @@ from pipeline.applications.delivery.results.ranges import CarriedPart, ProvenPar
 from pipeline.applications.records.comparison import NOT_READ
 from pipeline.applications.records.fates import (
     CANDIDATES,
+    HOLE_SIGNS,
     ComparisonSign,
     Fate,
     FaultCandidate,
@@ -156,6 +157,13 @@ class PipelineJudgement:
             return 0
         is_left = self._logs[key].readable_start < row.excused_end_offset <= self._due[key].start
         return (row.excused_count or 0) if is_left else 0
+
+    def count_removed_inputs(self) -> int:
+        """Counts the offsets that retention and the cleaner have taken from the inputs."""
+        return sum(
+            log.first_readable + sum(self.count(sign, log.key) for sign in HOLE_SIGNS)
+            for log in self.windows.inputs
+        )
 
     def count_in_output(self, fate: Fate, key: Partition) -> int:
         return sum(total.record_count for total in self._of_outputs[fate, key])
@@ -333,6 +341,8 @@ class PipelineJudgement:
                     stop = _ALL.stop  # Nothing takes a record out of a topic again.
                 elif fate is RecordFault.REPEATED and log and self.windows.offsets:
                     continue
+                elif log and self._may_hide_surplus(log):
+                    stop = max(stop, log.start)
                 yield CarriedPart(
                     *self._entry.key,
                     *key,
@@ -341,6 +351,11 @@ class PipelineJudgement:
                     stop=stop,
                 )
             yield from self._list_carried_candidates(key)
+
+    def _may_hide_surplus(self, log: Log) -> bool:
+        """Whether a comparison by ids does not prove what a table has too often of the compacted part of an input."""
+        is_compacted = self._entry.compares_ids and log.may_be_compacted
+        return is_compacted and self.count_removed_inputs() > 0
 
     def _find_carried_start(self, fate: RecordFault, log: Log | None) -> int:
         """Retention repairs nothing. Only the repeats that the declaration allows are forgotten with their records."""

@@ -64,5 +64,6 @@ def _has_passed_awaited(judgement: PipelineJudgement) -> bool:
     return any(
         awaited.start < progress.position
         for key, progress in judgement.windows.timeline.progress.items()
-        if (awaited := judgement.find_extent(InputFate.AWAITED, key))
+        for fate in (InputFate.AWAITED, InputFate.MAYBE_AWAITED)
+        if (awaited := judgement.find_extent(fate, key))
     )

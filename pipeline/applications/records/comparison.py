@@ -78,14 +78,17 @@ _IS_EXACT_LOSS = f"({_EVENTS} = 1 OR in_target = 0)"
 _IS_EXACT_REPEAT = f"({_EVENTS} <= 1 AND (most <= 1 OR NOT is_target))"
 _IS_EXACT_ABORTED = "(in_source = 0 AND in_target >= in_aborted)"
 _HAS_EACH_ATTEMPT = "((in_source = 1 AND in_target > most * in_aborted) IS TRUE)"
+_IS_REPEAT = (
+    f"IF(is_target, {_IS_DUE} AND number > allowed, NOT is_aborted AND number = 1 AND surplus > 0)"
+)
 _FATES_OF_EVENT: dict[Fate, str] = {
     RecordFault.LOST: f"{_IS_INPUT} AND {_IS_DUE} AND {_IS_LOST}",
     # The output of an earlier or a pending input may stand in for a missing one.
     InputFate.AMBIGUOUS: f"""{_IS_INPUT} AND {_IS_DUE} AND NOT ({_IS_LOST}) AND (
         earlier_inputs + early_elsewhere > 0 AND in_target < least * {_PASSED}
         OR in_target > least * {_PASSED} AND in_target < least * {_EVENTS})""",
-    RecordFault.REPEATED: f"""compacted_inputs = 0 AND IF(is_target, {_IS_DUE} AND number > allowed,
-        NOT is_aborted AND number = 1 AND surplus > 0)""",
+    RecordFault.REPEATED: f"compacted_inputs = 0 AND {_IS_REPEAT}",
+    ComparisonSign.COMPACTED_REPEAT: f"compacted_inputs > 0 AND {_IS_REPEAT}",
     RecordFault.ABORTED: f"""is_aborted AND {_IS_DUE} AND compacted_inputs = 0
         AND in_target > IF(number + open_inputs = 1, 0, most * (number + open_inputs - 1))""",
     RecordFault.UNEXPECTED: f"""is_target AND {_IS_DUE} AND in_source + in_aborted = 0 AND stray_inputs = 0
@@ -98,6 +101,8 @@ _FATES_OF_EVENT: dict[Fate, str] = {
     InputFate.DROPPED: f"{_IS_DROPPED} AND counted_below IS NOT NULL",
     InputFate.AWAITED: f"""{_IS_INPUT} AND zone = {Zone.PENDING} AND least > 0 AND in_target = 0
         AND counted_below IS NOT NULL""",
+    InputFate.MAYBE_AWAITED: f"""{_IS_INPUT} AND zone = {Zone.PENDING} AND in_target > 0
+        AND in_target < least * (number - repeats) AND counted_below IS NOT NULL""",
     InputFate.REPAIRED: f"""{_IS_INPUT} AND offset >= watched_start AND offset < watched_end
         AND in_target >= least * {_EVENTS}""",
     Recount.DROPPED: f"{_IS_DROPPED} AND offset < counted_below",
@@ -119,7 +124,13 @@ _FATES_WITHOUT_ID: dict[Fate, str] = {
     OutputFate.UNCHECKED: "is_target",
 }
 _CANDIDATES = tuple(map(str, FaultCandidate))
-_IN_RUNS = (*RecordFault, *FaultCandidate, InputFate.MAYBE_REMOVED, InputFate.REPAIRED)
+_IN_RUNS = (
+    *RecordFault,
+    *FaultCandidate,
+    ComparisonSign.COMPACTED_REPEAT,
+    InputFate.MAYBE_REMOVED,
+    InputFate.REPAIRED,
+)
 _FLAGS = {
     "is_early": "offset < started_by",
     "is_before_cut": "offset < uncut_from",
@@ -129,6 +140,7 @@ _FLAGS = {
 _IS_EXACT = f"""CASE fate
   WHEN '{RecordFault.LOST}' THEN {_IS_EXACT_LOSS}
   WHEN '{RecordFault.REPEATED}' THEN {_IS_EXACT_REPEAT}
+  WHEN '{ComparisonSign.COMPACTED_REPEAT}' THEN {_IS_EXACT_REPEAT}
   WHEN '{RecordFault.ABORTED}' THEN {_IS_EXACT_ABORTED}
   ELSE fate NOT IN {_CANDIDATES} END"""
 _REMARK = f"""CASE fate

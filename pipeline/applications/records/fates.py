@@ -4,7 +4,7 @@
 |------------------|----------------------------------------------|-----------------|------------------------------|
 | `RecordFault`    | What is wrong with a record.                 | Runs of offsets | `judgement.py`               |
 | `FaultCandidate` | That a record may be the one with a fault.   | Runs of offsets | `judgement.py`               |
-| `ComparisonSign` | How far the comparison can be trusted.       | Sums            | `judgement.py`               |
+| `ComparisonSign` | How far the comparison can be trusted.       | Mostly sums     | `judgement.py`               |
 | `InputFate`      | How an input record counts.                  | Mostly sums     | `results/input_counts.py`    |
 | `OutputFate`     | How an output record counts.                 | Sums            | `results/output_counts.py`   |
 | `Recount`        | How the counts of several runs add up.       | Sums            | `results/rows.py`            |
@@ -62,12 +62,20 @@ class ComparisonSign(StrEnum):
     """Input with the id of an earlier input record."""
     UNDECODED = "undecoded"
     """Records whose id could not be read. Each may be the counterpart of any record of the other side."""
+    DECIDED_HOLE = "decided_hole"
+    """Offsets that the cleaner has removed below `LogWindow.decided_below`."""
     SEEN_HOLE = "seen_hole"
-    """Offsets that the cleaner has removed below `LogWindow.seen_below`."""
+    """Those that it has removed from there up to `LogWindow.seen_below`."""
     UNSEEN_HOLE = "unseen_hole"
     """Those that it has removed from there on."""
+    COMPACTED_REPEAT = "compacted_repeat"
+    """In runs: like `RecordFault.REPEATED`, but the cleaner may have removed further input with the same id."""
     GONE = "gone"
     """Output that the broker has removed since its headers were fetched. Only `last_offset` has a meaning."""
+
+
+HOLE_SIGNS = ComparisonSign.DECIDED_HOLE, ComparisonSign.SEEN_HOLE, ComparisonSign.UNSEEN_HOLE
+"""In the order of their offsets."""
 
 
 class InputFate(StrEnum):
@@ -79,6 +87,8 @@ class InputFate(StrEnum):
     """Readable input after `LogWindow.due`."""
     AWAITED = "awaited"
     """Pending input that needs an output, and has none yet."""
+    MAYBE_AWAITED = "maybe_awaited"
+    """By id: pending input whose id has outputs, but too few. The missing one may be that of an older record."""
     MAYBE_REMOVED = "maybe_removed"
     """By id, in runs: due input whose output is missing, and may have been removed. See `LogWindow.uncut_from`."""
     REPAIRED = "repaired"

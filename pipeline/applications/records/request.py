@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from enum import StrEnum
+from itertools import pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
 from pipeline.applications.records.fates import ComparisonSign
@@ -25,7 +26,7 @@ class LogWindow(NamedTuple):
             lost only if a record before it was delivered.
         counted_below: An earlier run has counted the input below this offset, which may be 0. If it is None, the result
             leaves out the fates that only serve the totals: `InputFate.DROPPED`, `AWAITED` and all of `Recount`.
-        seen_below: An earlier run has seen the log below this offset.
+        decided_below, seen_below: An earlier run has decided the log below the first, and seen it below the second.
         uncut_from: The output of an earlier input record may have been removed.
         needs_first_output: That also holds for a later record, unless one before it was delivered.
         watched: The input of which the result names each record that has its output.
@@ -40,6 +41,7 @@ class LogWindow(NamedTuple):
     started_by: int = 0
     counted_below: int | None = None
     whole_from: int = 0
+    decided_below: int = 0
     seen_below: int = 0
     uncut_from: int = 0
     needs_first_output: bool = False
@@ -54,16 +56,18 @@ class LogWindow(NamedTuple):
         """For a part from `split`, what an offset without a record means. None if it must have none."""
         if self.read.start >= self.whole_from:
             return None
+        if self.read.start < self.decided_below:
+            return ComparisonSign.DECIDED_HOLE
         is_seen = self.read.start < self.seen_below
         return ComparisonSign.SEEN_HOLE if is_seen else ComparisonSign.UNSEEN_HOLE
 
     def split(self) -> Iterator[LogWindow]:
         """Yields the parts whose offsets are counted separately: those with holes if there are any, and the rest."""
         whole_from = max(self.read.start, self.whole_from)
-        border = min(max(self.read.start, self.seen_below), whole_from)
-        for offsets in (range(self.read.start, border), range(border, whole_from)):
-            if offsets:
-                yield self._replace(read=offsets)
+        borders = {self.read.start, self.decided_below, self.seen_below, whole_from}
+        for start, stop in pairwise(sorted(borders)):
+            if self.read.start <= start and stop <= whole_from:
+                yield self._replace(read=range(start, stop))
         yield self._replace(read=range(whole_from, self.read.stop))
 
 

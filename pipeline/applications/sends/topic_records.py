@@ -109,7 +109,9 @@ def read_topic_records(
         has_sends=True,
     )
     parts = [(log, range(log.start, log.end)) for log in logs]
-    borders = [min(max(earlier.get_seen_end(log), log.readable_start), log.start) for log in logs]
+    borders = [
+        min(max(earlier.get_borders(log).seen_end, log.readable_start), log.start) for log in logs
+    ]
     parts += [(log, range(log.readable_start, border)) for log, border in zip(logs, borders)]
     parts += [(log, range(border, log.start)) for log, border in zip(logs, borders)]
     new_starts = {key: state.due_offset for key, state in earlier.outputs.items()}
@@ -214,7 +216,10 @@ def _count_holes(
         new_count, seen_count, unseen_count = (
             max(unread[number + part * len(present_logs)], 0) for part in range(_PARTS)
         )
-        holes[log.key] = Holes(seen_count, unseen_count + new_count * (present.start > log.start))
+        holes[log.key] = Holes(
+            decided_count=seen_count,
+            unseen_count=unseen_count + new_count * (present.start > log.start),
+        )
     return holes
 
 

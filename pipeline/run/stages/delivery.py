@@ -13,6 +13,7 @@ from pyspark.sql import functions as F
 from pipeline.applications.delivery.aborted_outputs import add_aborted_outputs
 from pipeline.applications.delivery.awaited_records import AwaitedRecords
 from pipeline.applications.delivery.carried_losses import carry_losses
+from pipeline.applications.delivery.compacted_repeats import find_compacted_repeats
 from pipeline.applications.delivery.due.asked_positions import list_asked
 from pipeline.applications.delivery.due.due_offsets import PipelineWindows
 from pipeline.applications.delivery.due.logs import OpenTransaction, PipelineLogs
@@ -25,6 +26,7 @@ from pipeline.applications.delivery.known_repeats import (
     select_own_repeats,
     select_ready,
 )
+from pipeline.applications.delivery.lake.awaited_rows import find_unkept_rows
 from pipeline.applications.delivery.lake.missing_rows import explain_missing_rows
 from pipeline.applications.delivery.lake.older_rows import OlderRows, check_older_rows
 from pipeline.applications.delivery.lake.table_identity import add_identity
@@ -317,12 +319,14 @@ class _Stage:
             if lost is not None:
                 lost = excuse_losses(self._run, windows, lost)
         self._awaited[judgement] = AwaitedRecords(judgement, result)
-        other_losses = (
+        other_faults = (
             unexcused.ranges if unexcused else None,
             self._awaited[judgement].describe_losses(self._run),
+            find_unkept_rows(self._run, judgement),
             carry_losses(self._run, judgement, result),
+            find_compacted_repeats(judgement, result),
         )
-        self._ranges += [own for own in other_losses if own is not None]
+        self._ranges += [own for own in other_faults if own is not None]
         if lost is None:
             return judgement.proven
         if missing and missing.is_log_unread:

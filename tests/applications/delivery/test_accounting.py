@@ -20,7 +20,7 @@ def make_log(*, readable_start, start):
     )
 
 
-def list_removed(log, holes=(0, 0), seen=None, first_kept_ms=None):
+def list_removed(log, holes=(0, 0, 0), seen=None, first_kept_ms=None):
     """`seen` has the start and the end that a run saw on Thursday. It has dated its cut to Monday."""
     outputs = {}
     if seen:
@@ -32,7 +32,7 @@ def list_removed(log, holes=(0, 0), seen=None, first_kept_ms=None):
         copied_ms=FRIDAY,
         date_first_records=lambda _: {log.replica_id: first_kept_ms} if first_kept_ms else {},
     )
-    return [own[1:] for own in removed]
+    return [own[1:4] for own in removed]
 
 
 def test_the_first_kept_record_dates_a_cut():
@@ -52,7 +52,7 @@ def test_an_earlier_run_dates_what_it_saw():
 def test_below_the_cleaners_checkpoint_only_holes_count():
     log = make_log(readable_start=0, start=80)
     assert list_removed(log) == []
-    assert list_removed(log, holes=(3, 1), seen=(0, 50)) == [
+    assert list_removed(log, holes=(3, 0, 1), seen=(0, 50)) == [
         (3, THURSDAY, True),
         (1, FRIDAY, False),
     ]
@@ -61,8 +61,8 @@ def test_below_the_cleaners_checkpoint_only_holes_count():
 @pytest.mark.parametrize(("undecided_count", "counts"), [(0, [5]), (2, [5, 2]), (17, [5, 15, 2])])
 def test_seen_offsets_excuse_only_what_was_undecided(undecided_count, counts):
     removed = [
-        RemovedOffsets("out", 10, MONDAY, is_seen=True),
-        RemovedOffsets("out", 15, THURSDAY, is_seen=True),
+        RemovedOffsets("out", 10, MONDAY, is_decided=True),
+        RemovedOffsets("out", 15, THURSDAY, is_decided=True),
         RemovedOffsets("out", 5, FRIDAY),
     ]
     left = accounting.leave_out_decided(removed, undecided_count)

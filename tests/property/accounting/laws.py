@@ -21,6 +21,8 @@ _MAY_PREVENT_PASS = {
     Hardship.PACKED_TIMES,
 }
 """These are defects of the copy or of the source. They allow a doubt, but no false proof."""
+_LEAVE_NOTHING_TO_COUNT = {Hardship.COMPACTED_INPUT, Hardship.BACKLOG}
+"""All input that the application has read is compacted, so a count cannot tell."""
 
 
 def a_pass_hides_no_loss(trial: Trial) -> Iterator[str]:
@@ -43,6 +45,7 @@ def a_pass_hides_no_loss(trial: Trial) -> Iterator[str]:
 
 
 def a_proof_is_true(trial: Trial) -> Iterator[str]:
+    has_reported = False
     for number, (truth, verdict, *_) in enumerate(trial.nights, 1):
         if (count := verdict.count_proven(*LOSSES)) > truth.ever_lost_count:
             yield f"night {number} proves {count} lost records of {truth.ever_lost_count}"
@@ -53,8 +56,12 @@ def a_proof_is_true(trial: Trial) -> Iterator[str]:
             trial.application.has_stalled or truth.ever_lost_count
         ):
             yield f"night {number} proves a stall that is none"
-        for finding in verdict.list_proven("aborted", "unexpected"):
-            yield f"night {number} proves {finding.label} records, and there are none"
+        if verdict.list_proven("aborted"):
+            yield f"night {number} proves aborted records, and there are none"
+        # Only an earlier report of the loss can show that an output without an input is its repair.
+        has_reported |= any(row.label == "lost" for row in verdict.findings)
+        if verdict.count_proven("unexpected") > (0 if has_reported else truth.late_count):
+            yield f"night {number} proves unexpected records, and there are none"
         for finding in verdict.list_proven("lost", "removed"):
             if wrong := _list_places(finding, only_exact=True) & truth.not_lost_places:
                 yield f"night {number} names records as lost that are not: {sorted(wrong)}"
@@ -79,6 +86,8 @@ def _list_places(finding: Finding, *, only_exact: bool) -> set[Place]:
 def a_healthy_system_passes(trial: Trial) -> Iterator[str]:
     plan = trial.plan
     if plan.hardships & _MAY_PREVENT_PASS:
+        return
+    if trial.application.style is Style.COUNT and plan.hardships >= _LEAVE_NOTHING_TO_COUNT:
         return
     has_gaps = plan.mode.is_incremental and Hardship.SHORT_RETENTION in plan.hardships
     for number, (truth, verdict, is_accepted, _) in enumerate(trial.nights[1:], 2):
@@ -106,9 +115,11 @@ def only_a_repair_ends_a_finding(trial: Trial) -> Iterator[str]:
         for labels, owed_count in owed_counts.items() if not truth.is_healthy else ():
             if (count := verdict.count_proven(*labels)) < owed_count:
                 yield f"night {number} keeps {count} of {owed_count} proven {labels[0]} records"
-        is_left = truth.lost_count or truth.surplus_count or truth.stalled_count
-        if is_left and any(
-            row.end_reason == EndReason.DECLARATION_CHANGED for row in verdict.findings
+        is_missing = truth.lost_count or truth.stalled_count
+        if any(
+            truth.surplus_count if row.label in REPEATS else is_missing
+            for row in verdict.findings
+            if row.end_reason == EndReason.DECLARATION_CHANGED
         ):
             yield f"night {number} ends a finding, although only the name of a file or a table has changed"
         if before.verdict.list_proven("stalled"):

@@ -99,10 +99,13 @@ class Producer(Application):
         if not (self._transactions and events):
             return [self._orders.append(event) for event in events]
         records = self._transactions.begin(events)
+        cleaned = []
         if Hardship.UNLISTED_CLEANING in self.hardships and outcome == COMMIT:
             other = Event(-1, "other", "other", kind="other")
-            self._orders.cut_out(self._orders.append(other, records[-1].place[:2]))
+            cleaned.append(self._orders.append(other, records[-1].place[:2]))
         self._transactions.end(outcome)
+        for entry in cleaned:
+            self._orders.cut_out(entry)
         return records
 
     def repair(self) -> None:

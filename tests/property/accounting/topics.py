@@ -47,6 +47,7 @@ class Entry:
     Attributes:
         place: For a row of a source, the acknowledged offset. For a row of a table, the offset of its input.
         was_seen: An earlier night has had it, when it was already older than `max_delay`.
+        may_be_awaited: The previous night has found it removed, and it could have held a record that still waited.
     """
 
     event: Event | None
@@ -55,6 +56,7 @@ class Entry:
     is_committed: bool = True
     removed_by: Remover | None = None
     was_seen: bool = False
+    may_be_awaited: bool = False
 
     @property
     def is_present(self) -> bool:
@@ -110,7 +112,8 @@ class Topic:
     def clean(self, before_ms: int) -> None:
         """The cleaner keeps the last committed record of each customer among those that are older than a time."""
         for partition, log in self.logs.items():
-            old = [entry for entry in log if entry.time_ms < before_ms]
+            stable = log[: self.get_stable_end(partition)]
+            old = [entry for entry in stable if entry.time_ms < before_ms]
             records = [entry for entry in old if entry.is_committed and entry.is_present]
             last = {entry.event.customer: entry for entry in records}
             for entry in records:

@@ -20,6 +20,7 @@ class Truth(NamedTuple):
 
     Attributes:
         ever_lost_count: Also those that were lost in an earlier night, and have been repaired.
+        late_count: The repaired records whose input is gone.
         surplus_count: The outputs beyond the first of each event.
         ever_surplus_count: Also those that an earlier night had, in a table that was dropped since.
         stalled_count: The records that wait for an application that has stopped.
@@ -30,7 +31,7 @@ class Truth(NamedTuple):
         removed_count: The offsets that the broker has removed from the output.
         early_count: The records that are older than the application or its topic, or are in a first commit.
         blind_spots: Why the copy cannot show that all is well, whether or not something is lost.
-        is_whole: No offset or row has been removed or damaged.
+        is_whole: No offset or row has been removed or damaged, and no lost record has two spellings.
         lost_places: Where a finding may name the records of `ever_lost_count`.
         not_lost_places, not_repeated_places: The offsets of all other records.
     """
@@ -38,6 +39,7 @@ class Truth(NamedTuple):
     arrived_count: int
     lost_count: int
     ever_lost_count: int
+    late_count: int
     surplus_count: int
     ever_surplus_count: int
     stalled_count: int
@@ -95,6 +97,7 @@ class _Stock:
             arrived_count=sum(len(duty.inputs) for duty in duties if duty.outputs),
             lost_count=sum(self._weigh(duty) for duty in duties if duty.is_lost),
             ever_lost_count=sum(map(self._weigh, lost)),
+            late_count=sum(bool(duty.outputs) and not duty.has_input for duty in lost),
             surplus_count=surplus_count,
             ever_surplus_count=sum(max(duty.most_outputs - 1, 0) for duty in duties),
             stalled_count=sum(duty.is_waiting for duty in duties) * application.is_stopped,
@@ -106,7 +109,8 @@ class _Stock:
             blind_spots=tuple(self._list_blind_spots()),
             is_healthy=not (lost or application.has_stalled or (surplus_count and not may_repeat)),
             is_whole=all(entry.is_present for entry in entries + inputs)
-            and not any(topic.is_damaged for topic in application.topics),
+            and not any(topic.is_damaged for topic in application.topics)
+            and all(application.spell(duty.event) == duty.event for duty in lost),
             lost_places=lost_places,
             not_lost_places=_locate(inputs) - lost_places,
             not_repeated_places=_locate(entry for duty in single for entry in duty.outputs),
@@ -116,6 +120,12 @@ class _Stock:
         for duty in self._duties:
             can_come = not duty.outputs and not self._is_due(duty) and duty.is_owed
             duty.was_awaited = can_come and duty.has_input and not duty.is_in_first_commit
+        removed = self._date_removed(self._output) if self._output else {}
+        first_ms = min(
+            (duty.earliest_ms for duty in self._duties if duty.was_awaited), default=None
+        )
+        for entry, time_ms in removed.items():
+            entry.may_be_awaited = bool(first_ms) and time_ms >= first_ms and not entry.was_seen
         for entry in self._list_output():
             entry.was_seen |= entry.is_present and entry.time_ms < self._old_ms
 
@@ -209,7 +219,7 @@ class _Stock:
         holders = [
             entry
             for entry in self._list_output() or outputs
-            if entry.time_ms > self._previous_copy_ms
+            if entry.time_ms > self._previous_copy_ms or entry.may_be_awaited
             if not entry.is_present or (entry.event and entry not in partnered)
         ]
         return max(len(gone) - len(holders), 0)

@@ -287,6 +287,7 @@ class PipelineWindows:
             due_offset=due_offset,
             end_offset=log.end,
             stable_end_offset=log.stable_end,
+            undecided_offset=min(due_offset, log.end if first_ahead is None else first_ahead),
         )
 
     def open_version(self, table_number: int, version: int) -> list[tables.OpenedTable]:
@@ -435,7 +436,8 @@ class PipelineWindows:
         first_read = max(log.start, state.resume_offset if state else 0)
         if is_whole:
             first_read = log.first_readable
-        first_due = max(log.start, state.due_offset if state else 0)
+        first_due = max(first_read, state.due_offset if state else 0)
+        decided_end, seen_end = self.earlier.get_borders(log)
         return LogWindow(
             replica_id=log.replica_id,
             topic=log.topic,
@@ -444,5 +446,6 @@ class PipelineWindows:
             due=range(first_due, max(first_due, log.stable_end)),
             by=self.entry.by.output if self.entry.by else "",
             whole_from=log.start,
-            seen_below=self.earlier.get_seen_end(log),
+            decided_below=decided_end,
+            seen_below=seen_end,
         )

@@ -90,7 +90,7 @@ class OpenTransaction(NamedTuple):
 
 
 _OPEN_TXN = f"""
-    SELECT copy, replica_id, producer_id, min_epoch, judgement, first_offset, start_ms
+    SELECT copy, replica_id, topic, partition, producer_id, min_epoch, judgement, first_offset, start_ms
     FROM {{partition_txn}} LEFT JOIN (
         SELECT copy, coordinator_partition, first_step_offset AS transaction_offset, start_ms FROM {{transaction}}
     ) USING (copy, coordinator_partition, transaction_offset)
@@ -100,6 +100,7 @@ _OPEN_TXN = f"""
 
 _BOUNDED = f"""
     SELECT open.copy, open.replica_id, open.producer_id, open.min_epoch, open.judgement, open.first_offset,
+        open.topic, open.partition,
         coalesce(min(start_ms), max(marker_ms), {NEVER}) AS earliest_ms,
         min(start_ms) IS NULL AS is_unmatched,
         max(if(ended.producer_id = open.producer_id, transaction_offset, NULL)) AS matched_offset
@@ -112,10 +113,12 @@ _DATED = f"""
     SELECT replica_id, bounded.producer_id, first_offset,
         greatest(min(earliest_ms), min(if(has_start, start_ms, {NEVER}))) AS time_ms
     FROM {{bounded}} AS bounded LEFT JOIN {{transaction}} AS later
-        ON is_unmatched AND judgement = '{TxnJudgement.IN_FLIGHT}' AND first_step_offset > coalesce(matched_offset, -1)
+        ON is_unmatched AND first_step_offset > coalesce(matched_offset, -1)
         AND bounded.copy = later.copy AND bounded.producer_id = later.producer_id AND producer_epoch = min_epoch
+        AND (judgement = '{TxnJudgement.IN_FLIGHT}' OR judgement = '{TxnJudgement.OPEN}'
+            AND exists(partitions, own -> own.topic = bounded.topic AND own.partition = bounded.partition))
     GROUP BY ALL"""
-"""One that ended during the copy is not matched, but it follows the last matched one of its producer."""
+"""One that is running, or ended during the copy, is not matched. It follows the last matched one of its producer."""
 
 _OPEN = Query(
     OpenTransaction,

@@ -358,7 +358,10 @@ class Timeline:
         if not self._is_cut_by_client_time or self._earlier.run_id:
             return moments
         later = self._logs.find_offsets_after(self._inputs, self._cut_ms - 1)
-        rows = self._read_progress({key: offset + 1 for key, offset in later.items()}, moments)
+        # A record that is far newer than the first output is not its input, which may have been deleted.
+        far = self._logs.find_offsets_after(self._inputs, self._cut_ms + self._entry.max_delay)
+        starts = {key: offset + (far.get(key) != offset) for key, offset in later.items()}
+        rows = self._read_progress(starts, moments)
         reached_ms = max((row.passed_start_ms or 0 for row in rows.values()), default=0)
         return moments._replace(cut_ms=max(moments.cut_ms, reached_ms - 1))
 

@@ -16,16 +16,18 @@ def find_waits(windows: PipelineWindows, rows: list[Delivery]) -> dict[int, Read
         (row.first_ms for row in windows.timeline.progress.values() if row.first_ms), default=0
     )
     unread = [
-        log for log, row in pairs if row.position is None and log.end > log.start and first_ms
+        log
+        for log, row in pairs
+        if row.position is None and log.end > log.first_readable and first_ms
     ]
     firsts = logs.find_offsets_after(unread, first_ms)
     if windows.checkpoint or windows.entry.starts == "earliest":
-        firsts = {log.key: log.start for log, row in pairs if row.position is None}
+        firsts = {log.key: log.first_readable for log, row in pairs if row.position is None}
     positions = {
-        log.key: max(position, log.start)
+        log.key: max(position, log.first_readable)
         for log, row in pairs
         if (position := firsts.get(log.key, row.position)) is not None
-        and max(position, log.start) < log.stable_end
+        and max(position, log.first_readable) < log.stable_end
         and (row.position_ms or 0) < logs.copied_ms - windows.entry.pause_limit_ms
     }
     if positions and windows.dead_letters:

@@ -149,8 +149,8 @@ def select_proven(result: DataFrame, parts: Sequence[tuple[str, str, ProvenPart]
 
 
 def select_carried(ranges: DataFrame, parts: Sequence[CarriedPart]) -> DataFrame:
-    """Leaves out the ranges with a cause. `carried_losses.py` and `lake/missing_rows.py` keep those."""
-    carried = ranges.where("cause IS NULL").join(
+    """Leaves out the missing records with a cause. `carried_losses.py` and `lake/missing_rows.py` keep those."""
+    carried = ranges.where("cause IS NULL OR effect = 'repeated'").join(
         F.broadcast(make_local_frame(ranges.sparkSession, parts, _CARRIED)), _PLACE
     )
     return _clip(carried.where("last_offset >= log_start").withColumn("start", F.lit(0)))

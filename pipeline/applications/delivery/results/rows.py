@@ -160,15 +160,17 @@ def _account_for_pending(judgement: PipelineJudgement, rows: list[Delivery]) -> 
             row.has_result or row.input_dead_letter_count
             for row in (*rows, *windows.earlier.all_inputs.values())
         ),
-        awaited_count=judgement.count(InputFate.AWAITED),
+        awaited_count=judgement.count(InputFate.AWAITED) + judgement.count(InputFate.MAYBE_AWAITED),
         excused_count=judgement.count(InputFate.MAYBE_REMOVED),
     )
     if doubt:
-        return [row._replace(obstacle=doubt[0], obstacle_text=doubt[1]) for row in rows]
+        rows = [row._replace(obstacle=doubt[0], obstacle_text=doubt[1]) for row in rows]
     if not windows.outputs or windows.absent:
         return rows
-    count = count_undecided_outputs(judgement)
-    return [row._replace(undecided_output_count=count) for row in rows]
+    count, spare_count = count_undecided_outputs(judgement)
+    return [
+        row._replace(undecided_output_count=count, spare_output_count=spare_count) for row in rows
+    ]
 
 
 def _add_checked_since(judgement: PipelineJudgement, rows: Sequence[Delivery]) -> list[Delivery]:

@@ -1,4 +1,4 @@
-"""Stores a loss of which only the least number is known.
+"""Stores a fault of which only the least number is known.
 
 If 20 of 21 records are lost, all 21 are *candidates*, and any 20 of them are *stand-ins*, which only serve the count.
 """
@@ -9,7 +9,7 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.applications.delivery.results import ranges
-from pipeline.applications.records.fates import FaultCandidate, RecordFault
+from pipeline.applications.records.fates import CANDIDATES, FaultCandidate, RecordFault
 from pipeline.model.keys import Partition
 from pipeline.settings.applications import DeclaredApplication
 from schemas.delivery import MissingCause
@@ -29,10 +29,11 @@ def split_count(count: int, candidate_counts: Mapping[Partition, int]) -> dict[P
 def describe_shortfall(
     entry: DeclaredApplication,
     candidates: DataFrame,
-    cause: MissingCause,
+    cause: MissingCause | None,
     *,
-    lost_count: int,
+    fault_count: int,
     is_exact: bool,
+    fault: RecordFault = RecordFault.LOST,
     further_candidates: DataFrame | None = None,
 ) -> DataFrame:
     """Takes the columns of `RANGE`, and returns `ranges.COLUMNS`."""
@@ -40,12 +41,12 @@ def describe_shortfall(
     is_proven = cause is MissingCause.BEYOND_REMOVED
     if is_exact:
         cause = MissingCause.NEVER_ARRIVED if is_proven else cause
-        return label(entry, candidates, RecordFault.LOST, cause, is_exact=True)
+        return label(entry, candidates, fault, cause, is_exact=True)
     size = "last_offset - first_offset + 1"
     in_order = "PARTITION BY group_id ORDER BY topic, partition, first_offset"
     stand_ins = (
-        label(entry, candidates, RecordFault.LOST, cause, is_exact=False)
-        .withColumn("excess", F.expr(f"sum({size}) OVER ({in_order}) - {lost_count:d}"))
+        label(entry, candidates, fault, cause, is_exact=False)
+        .withColumn("excess", F.expr(f"sum({size}) OVER ({in_order}) - {fault_count:d}"))
         .withColumn("last_offset", F.expr("last_offset - greatest(excess, 0)"))
         .where("first_offset <= last_offset")
         .select(ranges.COLUMNS)
@@ -55,7 +56,7 @@ def describe_shortfall(
     # `carry_losses` follows the repairs of the candidates that have a cause.
     of_candidates = cause if is_proven else None
     return stand_ins.union(
-        label(entry, candidates, FaultCandidate.LOST, of_candidates, is_exact=False)
+        label(entry, candidates, CANDIDATES[fault], of_candidates, is_exact=False)
     )
 
 
