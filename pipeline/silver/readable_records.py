@@ -82,14 +82,21 @@ _WITH_WAIT = f"""
     WINDOW so_far AS (PARTITION BY replica_id, first_offset, end_offset, after_ms ORDER BY base_offset)"""
 """The data batches of each `Offsets`, with the last marker of the transactions that have begun up to there."""
 
+_BEFORE_GAP = """
+    SELECT replica_id, producer_id, first_offset AS txn_offset, unknown_below_offset FROM {partition_txn}
+    WHERE unknown_below_offset > 0"""
+"""The records whose marker may be in a gap."""
+
 _READABLE_BATCH = f"""
-    SELECT *, greatest(base_offset, first_offset) AS offset,
+    SELECT /*+ BROADCAST(txn) */ *, greatest(base_offset, first_offset) AS offset,
         greatest(if(is_transactional, NULL, max_timestamp_ms), awaited_ms, 0) AS ms,
         (awaited_offset > base_offset OR timestamp_type = {LOG_APPEND_TIME}) IS TRUE AS is_broker_time
-    FROM {{with_wait}}
+    FROM {{with_wait}} AS batch LEFT ANTI JOIN ({_BEFORE_GAP}) AS txn
+        ON batch.replica_id = txn.replica_id AND batch.producer_id = txn.producer_id AND is_transactional
+            AND base_offset >= txn_offset AND base_offset < unknown_below_offset
     WHERE coalesce(awaited_ms, 0) < {ALWAYS}
         AND (is_transactional IS NOT TRUE OR marker.type = {ControlType.COMMIT:d})"""
-"""Those that are neither aborted nor behind an open transaction. In a transaction, only the markers' times count."""
+"""Those that are committed, and not behind an open transaction. In a transaction, only the markers' times count."""
 
 READABLE = Query(
     _Counted,

@@ -22,20 +22,22 @@ allowance of 1, and all records together one of 5,001. If 20 records of Wednesda
 Tests: `tests/applications/delivery/test_accounting.py`, `tests/property/accounting`.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.applications.delivery.due.hole_times import DatedHoles
 from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.earlier import EarlierRun
 from pipeline.model.keys import Partition
 from pipeline.model.text import format_count, format_span, plural
-from pipeline.replay.log_coverage import NEVER
+from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.settings.applications import DeclaredApplication
 from schemas.delivery import DeliveryObstacle
 
-MAX_ALLOWANCES = 4
+MAX_ALLOWANCES = 8
 """For a pipeline, each needs a query of its own."""
 
 
@@ -87,11 +89,13 @@ def list_removed(
     *,
     copied_ms: int,
     date_first_records: Callable[[Sequence[Log]], Mapping[int, int]],
+    date_holes: Callable[[Sequence[Log]], Mapping[int, Sequence[DatedHoles]]],
 ) -> list[RemovedOffsets]:
     """Returns what retention and the cleaner have taken from the output topics of a declaration.
 
     Args:
         date_first_records: Returns by replica id when the record at `Log.start` was written, where that is known.
+        date_holes: Does the same for the holes from `Log.readable_start` up to there.
     """
     cleaned = [log for log in logs if sum(holes.get(log.key, ()))]
     cut = [log._replace(start=log.readable_start) for log in logs if log.readable_start]
@@ -100,23 +104,35 @@ def list_removed(
     for log in cut:
         removed += _list_deleted(log, earlier, copied_ms, first_ms.get(log.replica_id))
     first_ms = date_first_records(cleaned)
+    unseen_parts = [
+        log._replace(readable_start=max(log.readable_start, earlier.get_borders(log).seen_end))
+        for log in cleaned
+        if holes[log.key].unseen_count and log.is_intact and log.replica_id in first_ms
+    ]
+    dated = date_holes(unseen_parts)
     for log in cleaned:
-        removed += _list_cleaned(
-            log, holes[log.key], earlier, copied_ms, first_ms.get(log.replica_id)
-        )
+        own, kept_ms = holes[log.key], first_ms.get(log.replica_id)
+        seen_part = log._replace(start=min(log.start, earlier.get_borders(log).seen_end))
+        seen_ms = earlier.date_cut(seen_part, copied_ms, kept_ms)
+        cleaned_ms = earlier.date_cut(log, copied_ms, kept_ms)
+        removed += [
+            RemovedOffsets(log.topic, own.decided_count, seen_ms, is_seen=True, is_decided=True),
+            RemovedOffsets(log.topic, own.seen_count, seen_ms, is_seen=True),
+            *_list_unseen(log, own.unseen_count, cleaned_ms, dated.get(log.replica_id, ())),
+        ]
     return [own for own in removed if own.offset_count]
 
 
-def _list_cleaned(
-    log: Log, holes: Holes, earlier: EarlierRun, copied_ms: int, first_kept_ms: int | None
+def _list_unseen(
+    log: Log, hole_count: int, cleaned_ms: int, dated: Sequence[DatedHoles]
 ) -> Iterator[RemovedOffsets]:
-    seen_part = log._replace(start=min(log.start, earlier.get_borders(log).seen_end))
-    seen_ms = earlier.date_cut(seen_part, copied_ms, first_kept_ms)
-    yield RemovedOffsets(log.topic, holes.decided_count, seen_ms, is_seen=True, is_decided=True)
-    yield RemovedOffsets(log.topic, holes.seen_count, seen_ms, is_seen=True)
-    yield RemovedOffsets(
-        log.topic, holes.unseen_count, earlier.date_cut(log, copied_ms, first_kept_ms)
-    )
+    """A hole that the headers do not date was written before the cleaner's checkpoint."""
+    dated_count = sum(own.hole_count for own in dated)
+    if dated_count <= hole_count:
+        hole_count -= dated_count
+        for own in dated:
+            yield RemovedOffsets(log.topic, own.hole_count, min(own.until_ms, cleaned_ms))
+    yield RemovedOffsets(log.topic, hole_count, cleaned_ms)
 
 
 def _list_deleted(
@@ -152,18 +168,23 @@ def leave_out_decided(
     return left
 
 
-def list_allowances(removed: Sequence[RemovedOffsets]) -> list[Allowance]:
+def list_allowances(
+    removed: Sequence[RemovedOffsets], missing_count: int = ALWAYS
+) -> list[Allowance]:
     """Returns them from the newest to the oldest. The first excuses nothing, and the last covers all records.
 
-    Between them, it chooses those that reach furthest back beyond the one before.
+    Between them, it chooses those that reach furthest back beyond the one before. It leaves out those that excuse
+    `missing_count` records or more.
     """
-    times = sorted({own.until_ms for own in removed}, reverse=True)
-    steps = sorted(pairwise(times), key=lambda step: step[1] - step[0])
-    chosen = {*times[:1], *(older for _, older in steps[: MAX_ALLOWANCES - 2]), NEVER}
-    return [
-        Allowance(after_ms, sum(own.offset_count for own in removed if own.until_ms > after_ms))
-        for after_ms in sorted(chosen, reverse=True)
-    ]
+    counts: Counter[int] = Counter()
+    for own in removed:
+        counts[own.until_ms] += own.offset_count
+    times = sorted(counts.keys() | {NEVER}, reverse=True)
+    totals = accumulate((counts[time_ms] for time_ms in times), initial=0)
+    useful = [own for own in map(Allowance, times, totals) if own.excused_count < missing_count]
+    steps = sorted(pairwise(useful), key=lambda step: step[1].after_ms - step[0].after_ms)
+    chosen = {*useful[:1], *(older for _, older in steps[: MAX_ALLOWANCES - 1])}
+    return sorted(chosen, reverse=True)
 
 
 def find_shortfall(missing_counts: Mapping[Allowance, int]) -> Shortfall | None:

@@ -7,6 +7,7 @@ A table with offsets shows this itself (`lake/table_zones.py` and `lake/awaited_
 """
 
 from collections.abc import Collection
+from functools import partial
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame
@@ -75,6 +76,7 @@ class AwaitedRecords:
         self._judgement = judgement
         self.lost: dict[Partition, Awaited] = {}
         self._undecided: dict[Partition, Awaited] = {}
+        self._is_only_likely = False
         windows = judgement.windows
         entry = windows.entry
         # A deleted row leaves no trace.
@@ -83,12 +85,16 @@ class AwaitedRecords:
         expired = {
             log: own for log in windows.inputs if (own := self._find_expired(log)).record_count
         }
-        left_count = sum(own.record_count for own in expired.values())
-        if left_count:
-            unpaired_count = self._count_new_unpaired(result)
-            left_count = accounting.count_unkept(
-                left_count, unpaired_count=unpaired_count, unread_count=self._count_unread()
-            )
+        if not expired:
+            return
+        count_unkept = partial(
+            accounting.count_unkept,
+            sum(own.record_count for own in expired.values()),
+            unpaired_count=self._count_new_unpaired(result),
+        )
+        proven_count = count_unkept(unread_count=self._count_unread(is_proof=True))
+        left_count = proven_count or count_unkept(unread_count=self._count_unread(is_proof=False))
+        self._is_only_likely = not proven_count
         for log, own in expired.items():
             own = own._replace(record_count=min(own.record_count, left_count))
             left_count -= own.record_count
@@ -98,7 +104,8 @@ class AwaitedRecords:
             if (lost := own.select(0, passed)).record_count:
                 self.lost[log.key] = lost
             rest = range(max(own.offsets.start, passed), own.offsets.stop)
-            self._undecided[log.key] = Awaited(rest, own.record_count - lost.record_count)
+            if proven_count:
+                self._undecided[log.key] = Awaited(rest, own.record_count - lost.record_count)
 
     def get_awaited(self, key: Partition) -> Awaited:
         """Returns what the next run has to decide."""
@@ -111,6 +118,8 @@ class AwaitedRecords:
         """Returns `ranges.COLUMNS`."""
         entry = self._judgement.windows.entry
         cause = choose_cause(self._judgement, self.lost)
+        if self._is_only_likely:
+            cause = MissingCause.MAYBE_OUTPUT_REMOVED
         exact = {
             key: own.offsets
             for key, own in self.lost.items()
@@ -173,7 +182,7 @@ class AwaitedRecords:
         """Counts the outputs without an input that the earlier run had read, and found to be of no waiting record."""
         earlier = self._judgement.windows.earlier
         read = {key: range(state.stable_end_offset or 0) for key, state in earlier.outputs.items()}
-        if earlier.unread_output_count is None or not any(read.values()):
+        if earlier.count_unread_outputs() is None or not any(read.values()):
             return 0
         ends = make_zones(result.sparkSession, {"": read}).selectExpr(
             "topic", "partition", "last_offset AS last_read"
@@ -187,13 +196,15 @@ class AwaitedRecords:
         )
         return count or 0
 
-    def _count_unread(self) -> int:
-        """Counts the offsets of the output that are removed or not stable, and that can have held a waiting record."""
+    def _count_unread(self, *, is_proof: bool) -> int:
+        """Counts the removed offsets and the open records of the output that can be those of waiting records."""
         windows = self._judgement.windows
         # In what the earlier run has read, it found no output of a waiting record.
         removed = [
             own._replace(is_decided=own.is_seen) for own in list_all_removed(self._judgement)
         ]
-        removed = accounting.leave_out_decided(removed, windows.earlier.unread_output_count)
-        open_count = sum(log.end - log.stable_end for log in windows.outputs)
+        removed = accounting.leave_out_decided(
+            removed, windows.earlier.count_unread_outputs(is_proof=is_proof)
+        )
+        open_count = sum(own.record_count for own in windows.timeline.open_transactions)
         return open_count + sum(own.offset_count for own in removed)

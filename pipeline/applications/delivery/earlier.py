@@ -116,10 +116,13 @@ class EarlierRun(NamedTuple):
         decided_end = state.end_offset if state.undecided_offset is None else state.undecided_offset
         return Borders(decided_end, state.end_offset)
 
-    @property
-    def unread_output_count(self) -> int | None:
+    def count_unread_outputs(self, *, is_proof: bool = True) -> int | None:
         """At most so many offsets that the run has seen hold the output of a record that it awaited."""
-        count = next((row.undecided_output_count for row in self.all_inputs.values()), None)
+        counts = (
+            row.undecided_output_count if is_proof else row.spare_output_count
+            for row in self.all_inputs.values()
+        )
+        count = next(counts, None)
         if count is None:
             return None
         states = self.outputs.values()

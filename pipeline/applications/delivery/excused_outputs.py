@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from itertools import pairwise
 from typing import NamedTuple
 
@@ -12,6 +13,7 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.delivery import accounting
 from pipeline.applications.delivery.accounting import Allowance, Holes, RemovedOffsets
+from pipeline.applications.delivery.due.hole_times import date_holes
 from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.overlay import Zone, make_zones
@@ -38,15 +40,32 @@ class UnexcusedLoss(NamedTuple):
     counts: Mapping[Partition, int]
 
 
-def list_all_removed(judgement: PipelineJudgement) -> list[RemovedOffsets]:
+def list_all_removed(
+    judgement: PipelineJudgement, *, trusts_client: bool = False
+) -> list[RemovedOffsets]:
+    """With `trusts_client`, the pipeline's own timestamps date the holes. They may be old times of its events."""
     windows = judgement.windows
+    written_ms = None
+    if trusts_client:
+        written_ms = max(
+            (own.position_ms or 0 for own in windows.timeline.progress.values()), default=0
+        )
     return accounting.list_removed(
         windows.outputs,
         {log.key: _count_holes(judgement, log) for log in windows.outputs},
         windows.earlier,
         copied_ms=windows.logs.copied_ms,
         date_first_records=windows.timeline.date_first_records,
+        date_holes=partial(
+            date_holes, windows.logs, written_ms=written_ms, delay_ms=windows.entry.max_delay
+        ),
     )
+
+
+def _list_spare(judgement: PipelineJudgement) -> list[RemovedOffsets]:
+    """Returns the removed offsets that are left as excuses, unless a clock is wrong or an excused record is lost."""
+    removed = list_all_removed(judgement, trusts_client=True)
+    return accounting.leave_out_decided(removed, judgement.windows.earlier.spare_output_count)
 
 
 def _count_holes(judgement: PipelineJudgement, log: Log) -> Holes:
@@ -64,9 +83,10 @@ def count_undecided_outputs(judgement: PipelineJudgement) -> tuple[int, int]:
     unmatched_count = 0 if judgement.is_only_writer else judgement.count(OutputFate.UNMATCHED)
     if not judgement.windows.timeline.is_output_cut:
         return unmatched_count, unmatched_count
-    all_removed = list_all_removed(judgement)
-    removed = accounting.leave_out_decided(all_removed, earlier.undecided_output_count)
-    spare = accounting.leave_out_decided(all_removed, earlier.spare_output_count)
+    removed = accounting.leave_out_decided(
+        list_all_removed(judgement), earlier.undecided_output_count
+    )
+    spare = _list_spare(judgement)
     left_count = sum(own.offset_count for own in spare) - judgement.count(InputFate.MAYBE_REMOVED)
     return (
         unmatched_count + _count_maybe_pending(judgement, removed),
@@ -100,7 +120,7 @@ def find_unexcused_loss(judgement: PipelineJudgement, result: DataFrame) -> Unex
     earlier = judgement.windows.earlier
     all_removed = list_all_removed(judgement)
     removed = accounting.leave_out_decided(all_removed, earlier.undecided_output_count)
-    spare = accounting.leave_out_decided(all_removed, earlier.spare_output_count)
+    spare = _list_spare(judgement)
     unproven_cause = MissingCause.MAYBE_OUTPUT_REMOVED
     if judgement.may_repeat_removed_ids:
         # The output of a duplicate is that of its first copy, which may be of any age.
@@ -108,7 +128,7 @@ def find_unexcused_loss(judgement: PipelineJudgement, result: DataFrame) -> Unex
         unproven_cause = MissingCause.MAYBE_DUPLICATE
     if proven := _find_loss(judgement, result, removed, MissingCause.BEYOND_REMOVED):
         return proven
-    if spare == removed and not any(map(_begins_after_cut, judgement.request.inputs)):
+    if set(spare) == set(removed) and not any(map(_begins_after_cut, judgement.request.inputs)):
         return None
     return _find_loss(judgement, result, spare, unproven_cause)
 
@@ -129,12 +149,11 @@ def _find_loss(
     letter_count = letters.unmatched_count + letters.expired_count if letters else 0
     allowances = [
         Allowance(own.after_ms, own.excused_count + letter_count)
-        for own in accounting.list_allowances(removed)
+        for own in accounting.list_allowances(removed, missing_count - letter_count)
     ]
     zones = {
         own: _find_covered(judgement, own, is_proof=cause is MissingCause.BEYOND_REMOVED)
         for own in allowances
-        if own.excused_count < missing_count
     }
     missing = result.where(F.col("fate") == InputFate.MAYBE_REMOVED.value)
     counts = _count_covered(missing, zones)

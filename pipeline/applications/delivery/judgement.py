@@ -625,11 +625,13 @@ class PipelineJudgement:
         has_unexpected = bool(self.count(RecordFault.UNEXPECTED))
         if self.count(ComparisonSign.DELIVERED) or not self.count(InputFate.DUE):
             return False
+        is_cut = windows.absent or any(log.start for log in windows.inputs)
         if not self._entry.outputs_per_input.min:
             # A filter may have dropped all input that is left.
-            is_cut = windows.absent or any(log.start for log in windows.inputs)
             is_unclear = is_cut or self.doubt or self.count(ComparisonSign.SHARED_ID)
             return has_unexpected and self.is_only_writer and not is_unclear
+        if is_cut and self.count(InputFate.MAYBE_REMOVED):
+            has_unexpected = False  # Retention may have left other records on each side.
         is_odd = has_unexpected or (self._is_idle_group and not windows.timeline.is_output_cut)
         is_lost = self.count(RecordFault.LOST) > 0 or bool(self.unexcused_counts)
         lacks_output = is_lost or (is_odd and any(map(self.count, _LACKS_OUTPUT)))

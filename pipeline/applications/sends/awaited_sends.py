@@ -29,7 +29,7 @@ def follow_awaited(
     If only the number of such sends is known, the oldest ones stand in for them.
     """
     records = match.records
-    if records.undecoded or records.has_tombstones or not all(map(all_logs.is_whole, records.logs)):
+    if records.undecoded or records.has_tombstones:
         return None
     awaited = stored.where(
         F.col("cause").isin(SendCause.PENDING.value, SendCause.WAITING.value)
@@ -65,7 +65,8 @@ def follow_awaited(
     if not unkept_count:
         return None
     before = "sum(send_count) OVER (PARTITION BY group_id ORDER BY sent_ms, topic, partition, offset) - send_count"
-    cause = f"""CASE WHEN sent_ms > {moments.due_ms} THEN cause
+    is_whole = all(map(all_logs.is_whole, records.logs))
+    cause = f"""CASE WHEN sent_ms > {moments.due_ms} OR {not is_whole} THEN cause
         WHEN {_format_was_gone(match, moments, all_logs, earlier)} THEN '{SendCause.LEFT_SOURCE}'
         ELSE '{SendCause.WAITING}' END"""
     return deleted.selectExpr(

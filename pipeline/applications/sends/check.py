@@ -79,6 +79,7 @@ class _StateTotal(NamedTuple):
     first_ms: int | None
     last_ms: int | None
     aborted_count: int
+    unread_count: int
 
 
 class SendCheck:
@@ -172,9 +173,10 @@ class SendCheck:
         """A later source may have rows for the records of no send, and for those that were removed at once."""
         last_arrived_ms = max(match.list_times("last_arrived_ms"), default=NEVER)
         if last_arrived_ms > self._logs.copied_ms + self.entry.max_delay:
-            return (
-                None  # The next run cannot tell by the time of a send whether this one has seen it.
-            )
+            # The next run cannot tell by the time of a send whether this one has seen it.
+            return None
+        if not all(map(self._logs.is_whole, match.records.logs)):
+            return None
         return (
             match.count("other_records")
             + match.count("unacknowledged")
@@ -190,6 +192,7 @@ class SendCheck:
         stored = self._earlier.read(self._run, self.entry, MISSING_SEND)
         undecided = stored.where(f"NOT {nights.IS_PROVEN}").select("sent_ms")
         judged = judge_missing(match, moments, self._logs, self._earlier, undecided)
+        judged = judged.withColumn("is_unread", F.lit(False))
         carried_parts = []
         if earlier and earlier.lost_count:
             losses = keep_rows(nights.carry_losses(match, stored))
@@ -207,6 +210,7 @@ class SendCheck:
             F.min("locator.sent_ms"),
             F.max("locator.sent_ms"),
             F.count_if(F.col("cause") == SendCause.ABORTED.value),
+            F.count_if("is_unread"),
         )
         self._states = {SendState(state): _StateTotal(*rest) for state, *rest in totals.collect()}
         if carried is None and self._states.keys().isdisjoint(missing_sends.LISTED_STATES):
@@ -294,9 +298,10 @@ class SendCheck:
         for state, total in self._states.items():
             counts[state.counted_as] += total.send_count
         unproven_count = counts[InputCount.MISSING] - self._count(SendState.LOST)
-        excused_count = min(self._excused_count, self._count(SendState.LOST))
-        counts[InputCount.MISSING] -= excused_count
-        counts[InputCount.UNCHECKED] += excused_count
+        if lost := self._states.get(SendState.LOST):
+            unchecked_count = min(self._excused_count + lost.unread_count, lost.send_count)
+            counts[InputCount.MISSING] -= unchecked_count
+            counts[InputCount.UNCHECKED] += unchecked_count
         matched_count = match.count("arrived") + match.count("unacknowledged")
         outputs = Counter(
             {

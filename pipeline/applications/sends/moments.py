@@ -9,12 +9,14 @@ All results are in the clock of the source. If its times have no zone, each boun
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 from pipeline.applications.delivery import accounting
 from pipeline.applications.delivery.accounting import RemovedOffsets
+from pipeline.applications.delivery.due.hole_times import DatedHoles, date_holes
 from pipeline.applications.delivery.due.logs import Log, PipelineLogs
 from pipeline.applications.delivery.due.timeline import choose_moments
 from pipeline.applications.delivery.earlier import EarlierRun
@@ -81,6 +83,7 @@ def find_moments(match: SendMatch, all_logs: PipelineLogs, earlier: EarlierRun) 
             earlier,
             copied_ms=all_logs.copied_ms,
             date_first_records=partial(_date_first_records, match, all_logs),
+            date_holes=partial(_date_holes, match, all_logs),
         )
     ]
     created_ms = begun_ms = max(log.created_ms for log in logs)
@@ -108,27 +111,54 @@ def find_moments(match: SendMatch, all_logs: PipelineLogs, earlier: EarlierRun) 
 def _date_first_records(
     match: SendMatch, all_logs: PipelineLogs, logs: Sequence[Log]
 ) -> dict[int, int]:
-    """Returns by replica id when the record at the start of each log was sent, where that is known.
+    """Returns by replica id when the record at the start of each log was sent, where that is known."""
+    firsts = all_logs.find_first_writes(logs).values()
+    writes = [own for own in firsts if own.is_reliable(match.entry.max_delay)]
+    lags = _measure_lags(
+        match, all_logs, {own.replica_id for own in writes if not own.is_broker_time}
+    )
+    return {own.replica_id: own.time_ms + lags.get(own.replica_id, 0) for own in writes}
 
-    A record's timestamp may be the time of its event, long before it was sent. The first send that has arrived in the
-    log shows by how much.
-    """
-    writes = all_logs.find_first_writes(logs).values()
-    times = {
-        own.replica_id: own.time_ms for own in writes if own.is_reliable(match.entry.max_delay)
+
+def _date_holes(
+    match: SendMatch, all_logs: PipelineLogs, logs: Sequence[Log]
+) -> dict[int, list[DatedHoles]]:
+    """Does the same for the holes. Without a missing send, their times do not matter."""
+    if not match.count("missing"):
+        return {}
+    sent_ms = min(max(match.list_times("last_arrived_ms"), default=ALWAYS), all_logs.copied_ms)
+    dated = date_holes(all_logs, logs, written_ms=sent_ms, delay_ms=match.entry.max_delay)
+    by_client = {own.replica_id for own in chain(*dated.values()) if not own.is_broker_time}
+    lags = _measure_lags(match, all_logs, by_client)
+    return {
+        replica_id: [
+            own if own.is_broker_time else own._replace(until_ms=own.until_ms + lags[replica_id])
+            for own in holes
+            if own.is_broker_time or replica_id in lags
+        ]
+        for replica_id, holes in dated.items()
     }
-    by_client = {own.replica_id for own in writes if not own.is_broker_time} & times.keys()
+
+
+def _measure_lags(
+    match: SendMatch, all_logs: PipelineLogs, replica_ids: Collection[int]
+) -> dict[int, int]:
+    """A record's timestamp may be the time of its event, long before it was sent.
+
+    The first send that has arrived in a log shows by how much.
+    """
     arrivals = {
         log._replace(start=total.first_offset): total.first_offset_ms
         for total in match.totals
         if total.log is not None and total.first_offset is not None and total.first_offset_ms
-        if (log := match.records.logs[total.log]).replica_id in by_client
+        if (log := match.records.logs[total.log]).replica_id in replica_ids
     }
     stamps = all_logs.find_first_writes(arrivals)
-    for log, sent_ms in arrivals.items():
-        if stamp := stamps.get(log.replica_id):
-            times[log.replica_id] += max(sent_ms - stamp.time_ms, 0)
-    return times
+    return {
+        log.replica_id: max(sent_ms - stamp.time_ms, 0)
+        for log, sent_ms in arrivals.items()
+        if (stamp := stamps.get(log.replica_id))
+    }
 
 
 def _date_topics(match: SendMatch, all_logs: PipelineLogs, earlier: EarlierRun) -> tuple[int, int]:

@@ -95,12 +95,16 @@ def carry_losses(match: SendMatch, stored: DataFrame) -> DataFrame:
 
 
 def keep_lost(missing: DataFrame, carried: DataFrame) -> DataFrame:
-    """Takes the rows of `judge_missing`. A send that an earlier run has proven to be lost stays so in this one."""
+    """Takes the rows of `judge_missing`. A send that an earlier run has proven to be lost stays so in this one.
+
+    With `is_unread`, this run has not seen that itself, because the copy lacks a part of the log.
+    """
     counts = carried.where(_IS_RECOGNISABLE).select("locator", "send_count")
     is_same_send = "count(*) OVER (PARTITION BY locator) <= send_count"
     return (
         missing.join(counts, "locator", "left")
         .withColumn("was_lost", F.expr(f"({is_same_send}) IS TRUE"))
+        .withColumn("is_unread", F.expr(f"was_lost AND state = '{SendState.NOT_WHOLE}'"))
         .withColumn("state", F.expr(f"if(was_lost, '{SendState.LOST}', state)"))
         .withColumn("is_removable", F.expr("is_removable AND NOT was_lost"))
         .drop("send_count", "was_lost")

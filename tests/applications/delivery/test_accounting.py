@@ -5,6 +5,7 @@ import pytest
 from pipeline.applications.delivery import accounting
 from pipeline.applications.delivery.accounting import Allowance, Holes, RemovedOffsets
 from pipeline.applications.delivery.awaited_records import Awaited
+from pipeline.applications.delivery.due.hole_times import DatedHoles
 from pipeline.applications.delivery.due.logs import Log
 from pipeline.applications.delivery.earlier import EarlierRun, OutputState
 from pipeline.replay.log_coverage import ALWAYS, NEVER
@@ -20,7 +21,7 @@ def make_log(*, readable_start, start):
     )
 
 
-def list_removed(log, holes=(0, 0, 0), seen=None, first_kept_ms=None):
+def list_removed(log, holes=(0, 0, 0), seen=None, first_kept_ms=None, dated=()):
     """`seen` has the start and the end that a run saw on Thursday. It has dated its cut to Monday."""
     outputs = {}
     if seen:
@@ -31,6 +32,7 @@ def list_removed(log, holes=(0, 0, 0), seen=None, first_kept_ms=None):
         EarlierRun("earlier", THURSDAY, {}, outputs, {}),
         copied_ms=FRIDAY,
         date_first_records=lambda _: {log.replica_id: first_kept_ms} if first_kept_ms else {},
+        date_holes=lambda _: {1: [DatedHoles(1, *own, True, None, None) for own in dated]},
     )
     return [own[1:4] for own in removed]
 
@@ -56,6 +58,13 @@ def test_below_the_cleaners_checkpoint_only_holes_count():
         (3, THURSDAY, True),
         (1, FRIDAY, False),
     ]
+
+
+def test_the_headers_date_holes_unless_they_show_more_than_there_are():
+    log = make_log(readable_start=0, start=80)
+    facts = {"first_kept_ms": THURSDAY, "dated": [(4, MONDAY)]}
+    assert list_removed(log, (0, 0, 5), **facts) == [(4, MONDAY, False), (1, THURSDAY, False)]
+    assert list_removed(log, (0, 0, 3), **facts) == [(3, THURSDAY, False)]
 
 
 @pytest.mark.parametrize(("undecided_count", "counts"), [(0, [5]), (2, [5, 2]), (17, [5, 15, 2])])

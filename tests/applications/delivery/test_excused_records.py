@@ -200,6 +200,66 @@ def test_a_pipeline_that_has_decided_nothing_does_not_pass(nights):
     assert describe_loss(nights[1], "short") == (1, [1])
 
 
+@pytest.fixture(scope="module")
+def compacted_nights(spark, tmp_path_factory):
+    broker, root = Broker(random.Random(0)), tmp_path_factory.mktemp("compacted")
+    names = "stalled whole_input thinned_input excused_repeat output caught_up young twins"
+    relays = [Relay(broker, name) for name in names.split()]
+    stalled, whole, thinned, excused, output, caught_up, young, twins = relays
+    stalled.relay("ab").receive(*"cd").clean(stalled.input)
+    whole.relay("abcd").write(*"bc").clean(whole.input)
+    thinned.relay("abcde").write(*"bcd").clean(thinned.input, 0)
+    excused.relay("abb").clean(excused.input, 1)
+    output.relay("abc").write("b").clean(output.output)
+    caught_up.relay("ab").receive(*"cde")
+    young.relay("abcdef")
+    broker.now_ms += 30 * MAX_DELAY_MS
+    young.relay("ghi", lost="h").clean(young.output, 1)
+    twins.receive(*"aab").write(*"ab").commit()
+    first = Night(spark, root, relays)
+
+    caught_up.write(*"cde").commit().expire(caught_up.input).clean(caught_up.output).relay("f")
+    young.clean(young.output, 2, 3)
+    broker.now_ms += 3 * MAX_DELAY_MS
+    return first, Night(spark, root, [whole, thinned, caught_up, young])
+
+
+def test_records_wait_in_the_compacted_part_of_an_input_too(compacted_nights):
+    assert set(compacted_nights[0].findings["stalled"]) == {"stalled"}
+
+
+@pytest.mark.parametrize("night", [0, 1])
+@pytest.mark.parametrize(("name", "exact"), [("whole_input", [1, 2]), ("thinned_input", [])])
+def test_each_hole_in_the_input_excuses_one_repeat(compacted_nights, night, name, exact):
+    finding = compacted_nights[night].findings[name]["repeated"]
+    assert (finding["record_count"], finding["certainty"]) == (2, "proven")
+    assert len(finding["exact"]) == len(exact)
+    assert len(finding["records"]) == (len(exact) or 3)
+
+
+def test_the_output_of_a_replaced_record_is_no_repeat(compacted_nights):
+    assert not compacted_nights[0].findings["excused_repeat"]
+
+
+def test_a_repeat_in_the_compacted_part_of_an_output_is_found(compacted_nights):
+    assert compacted_nights[0].findings["output"]["repeated"]["record_count"] == 1
+
+
+def test_a_compacted_output_may_be_that_of_a_record_that_waited(compacted_nights):
+    assert "lost" not in compacted_nights[1].findings["caught_up"]
+
+
+def test_a_hole_that_has_excused_a_record_lets_no_pending_one_pass(compacted_nights):
+    assert not compacted_nights[0].findings["young"]
+    finding = compacted_nights[1].findings["young"]["lost"]
+    assert (finding["record_count"], finding["certainty"]) == (1, "consistent_with")
+    assert [record[2] for record in finding["records"]] == [7]
+
+
+def test_a_pending_record_with_a_shared_id_is_not_decided(compacted_nights):
+    assert compacted_nights[0].list_obstacles("twins") == {"undecided"}
+
+
 def test_a_repeated_run_id_keeps_the_waiting_and_the_lost_records(spark, tmp_path):
     broker = Broker(random.Random(0))
     stalled = Relay(broker, "stalled").relay("ab").receive(*"cde")

@@ -27,6 +27,7 @@ class Duty:
         is_buffered: Its output is on its way.
         was_awaited: The previous night had its input, and its output could still come.
         was_lost: It was lost in some night so far.
+        was_orphan_twin: In some night, its input was gone, and that of another event with its id was not.
         most_outputs: The highest number of outputs that it had in a night.
     """
 
@@ -40,6 +41,7 @@ class Duty:
     is_buffered: bool = False
     was_awaited: bool = False
     was_lost: bool = False
+    was_orphan_twin: bool = False
     most_outputs: int = 0
 
     @property

@@ -22,13 +22,14 @@ class Truth(NamedTuple):
         ever_lost_count: Also those that were lost in an earlier night, and have been repaired.
         late_count: The repaired records whose input is gone.
         surplus_count: The outputs beyond the first of each event.
-        ever_surplus_count: Also those that an earlier night had, in a table that was dropped since.
+        ever_surplus_count: Also those that an earlier night had, in a table that was dropped since. And those that
+            nothing tells from a repeat: their input is gone, and another event has their id.
         stalled_count: The records that wait for an application that has stopped.
         inexcusable_count: Lost records that are neither too new nor before the start, and that no removed offset could
             have held.
         unkept_count: Records that the previous night awaited, whose input is gone, and that no new output can be.
         plain_repeat_count: Repeated records whose input and outputs are all in the copy.
-        removed_count: The offsets that the broker has removed from the output.
+        removed_count: The offsets that the broker has removed from the output, or from the input of a table.
         early_count: The records that are older than the application or its topic, or are in a first commit.
         blind_spots: Why the copy cannot show that all is well, whether or not something is lost.
         is_whole: No offset or row has been removed or damaged, and no lost record has two spellings.
@@ -79,8 +80,10 @@ class _Stock:
         self._is_producer = application.style in PRODUCERS
         self._copy_ms, self._previous_copy_ms = find_copy_ms(night), find_copy_ms(night - 1)
         self._old_ms = self._copy_ms - DELAY_MS
+        present_ids = {duty.event.id for duty in self._duties if duty.has_input}
         for duty in self._duties:
             duty.was_lost |= duty.is_lost
+            duty.was_orphan_twin |= not duty.has_input and duty.event.id in present_ids
             duty.most_outputs = max(duty.most_outputs, len(duty.outputs))
 
     def summarise(self) -> Truth:
@@ -92,6 +95,7 @@ class _Stock:
         inputs = [entry for duty in duties for entry in duty.inputs]
         lost_places = _locate(entry for duty in lost for entry in duty.inputs)
         repeated_ids = {duty.event.id for duty in duties if len(duty.outputs) > 1}
+        repeated_ids |= {duty.event.id for duty in duties if duty.was_orphan_twin}
         single = [duty for duty in duties if duty.event.id not in repeated_ids]
         return Truth(
             arrived_count=sum(len(duty.inputs) for duty in duties if duty.outputs),
@@ -99,12 +103,14 @@ class _Stock:
             ever_lost_count=sum(map(self._weigh, lost)),
             late_count=sum(bool(duty.outputs) and not duty.has_input for duty in lost),
             surplus_count=surplus_count,
-            ever_surplus_count=sum(max(duty.most_outputs - 1, 0) for duty in duties),
+            ever_surplus_count=sum(
+                max(duty.most_outputs - 1, 0) + duty.was_orphan_twin for duty in duties
+            ),
             stalled_count=sum(duty.is_waiting for duty in duties) * application.is_stopped,
             inexcusable_count=self._count_inexcusable(),
             unkept_count=self._count_unkept(),
             plain_repeat_count=0 if may_repeat else self._count_plain_repeats(),
-            removed_count=sum(not entry.is_present for entry in self._list_output()),
+            removed_count=sum(not entry.is_present for entry in self._list_output() or entries),
             early_count=sum(duty.is_in_first_commit or not duty.is_owed for duty in duties),
             blind_spots=tuple(self._list_blind_spots()),
             is_healthy=not (lost or application.has_stalled or (surplus_count and not may_repeat)),

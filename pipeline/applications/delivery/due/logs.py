@@ -87,10 +87,11 @@ class OpenTransaction(NamedTuple):
     producer_id: int
     offset: int
     time_ms: int
+    record_count: int
 
 
 _OPEN_TXN = f"""
-    SELECT copy, replica_id, topic, partition, producer_id, min_epoch, judgement, first_offset, start_ms
+    SELECT copy, replica_id, topic, partition, producer_id, min_epoch, judgement, first_offset, record_count, start_ms
     FROM {{partition_txn}} LEFT JOIN (
         SELECT copy, coordinator_partition, first_step_offset AS transaction_offset, start_ms FROM {{transaction}}
     ) USING (copy, coordinator_partition, transaction_offset)
@@ -100,7 +101,7 @@ _OPEN_TXN = f"""
 
 _BOUNDED = f"""
     SELECT open.copy, open.replica_id, open.producer_id, open.min_epoch, open.judgement, open.first_offset,
-        open.topic, open.partition,
+        open.topic, open.partition, open.record_count,
         coalesce(min(start_ms), max(marker_ms), {NEVER}) AS earliest_ms,
         min(start_ms) IS NULL AS is_unmatched,
         max(if(ended.producer_id = open.producer_id, transaction_offset, NULL)) AS matched_offset
@@ -110,7 +111,7 @@ _BOUNDED = f"""
 """Without a match, the marker before a transaction shows how early it can have begun."""
 
 _DATED = f"""
-    SELECT replica_id, bounded.producer_id, first_offset,
+    SELECT replica_id, bounded.producer_id, first_offset, record_count,
         greatest(min(earliest_ms), min(if(has_start, start_ms, {NEVER}))) AS time_ms
     FROM {{bounded}} AS bounded LEFT JOIN {{transaction}} AS later
         ON is_unmatched AND first_step_offset > coalesce(matched_offset, -1)
@@ -122,7 +123,7 @@ _DATED = f"""
 
 _OPEN = Query(
     OpenTransaction,
-    "SELECT replica_id, producer_id, first_offset AS offset, time_ms FROM {dated}",
+    "SELECT replica_id, producer_id, first_offset AS offset, time_ms, record_count FROM {dated}",
     views={"open_txn": _OPEN_TXN, "bounded": _BOUNDED, "dated": _DATED},
     needs=("partition_txn",),
 )

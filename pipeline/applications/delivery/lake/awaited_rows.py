@@ -22,10 +22,11 @@ from pipeline.storage.tables.kept_rows import keep_records
 
 
 def find_unkept_rows(run: ActiveRun, judgement: PipelineJudgement) -> DataFrame | None:
-    """Returns `ranges.COLUMNS`. It starts no Spark job unless awaited records have left Kafka."""
+    """Returns `ranges.COLUMNS`. It starts no Spark job unless pending records have left Kafka."""
     windows = judgement.windows
     entry = windows.entry
-    if not windows.offsets or entry.upserts or entry.deletes == "allowed":
+    owes_rows = entry.outputs_per_input.min and not entry.upserts and entry.deletes != "allowed"
+    if not (windows.offsets and owes_rows):
         return None
     expired = dict(_list_expired(judgement))
     if not expired or judgement.doubt:
@@ -51,7 +52,7 @@ def _list_expired(judgement: PipelineJudgement) -> Iterator[tuple[Partition, Awa
     windows = judgement.windows
     for log in windows.inputs:
         row, start = windows.earlier.inputs.get(log.key), windows.find_start(log)
-        if row is None or not row.awaited_count or start is None:
+        if row is None or start is None:
             continue
         zones = divide_log(judgement, log)
         pending = Awaited(range(row.due_offset or 0, row.end_offset or 0), row.pending_count or 0)

@@ -6,6 +6,7 @@ records that have left Kafka, only the user knows whether their rows were copied
 
 from collections.abc import Iterable, Iterator
 
+from pipeline.applications.delivery.awaited_records import Awaited
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.lake.older_rows import has_older_rows
 from pipeline.applications.delivery.lake.table_history import has_gone_back
@@ -25,8 +26,9 @@ def add_identity(judgement: PipelineJudgement, rows: Iterable[Delivery]) -> Iter
     versions = before.table_versions if before else None
     if earlier.has_other_table or (versions and has_gone_back(windows.tables, versions)):
         unconfirmed = [_count_unconfirmed(judgement, row) for row in rows]
-        if any(unconfirmed) or (windows.entry.upserts and has_older_rows(windows)):
-            generation, count = (generation or 0) + 1, sum(unconfirmed) or None
+        total = sum(unconfirmed) + _count_early_arrivals(judgement)
+        if total or (windows.entry.upserts and has_older_rows(windows)):
+            generation, count = (generation or 0) + 1, total or None
         if windows.entry.compares_ids:
             rows = [
                 row._replace(arrived_count=(row.arrived_count or 0) - own) if own else row
@@ -40,6 +42,18 @@ def add_identity(judgement: PipelineJudgement, rows: Iterable[Delivery]) -> Iter
             former_table_record_count=count,
             former_names=list(earlier.former_key or ()) if has_moved else None,
         )
+
+
+def _count_early_arrivals(judgement: PipelineJudgement) -> int:
+    """By id, counts the records that had their rows before they were due, and have left Kafka since."""
+    windows = judgement.windows
+    count = 0
+    for log in windows.inputs if windows.entry.compares_ids else ():
+        if (row := windows.earlier.inputs.get(log.key)) and row.awaited_count is not None:
+            offsets = range(row.due_offset or 0, row.end_offset or 0)
+            arrived = Awaited(offsets, (row.pending_count or 0) - row.awaited_count)
+            count += arrived.select(0, log.deleted_below).record_count
+    return count
 
 
 def _count_unconfirmed(judgement: PipelineJudgement, row: Delivery) -> int:
