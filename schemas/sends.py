@@ -21,6 +21,7 @@ class SendCause(StrEnum):
     MAYBE_FORMER_TOPIC = "maybe_former_topic"
     MAYBE_OTHER_SPELLING = "maybe_other_spelling"
     MAYBE_SAME_ID = "maybe_same_id"
+    SHARED_OFFSET = "shared_offset"
     WAITING = "waiting"
     PENDING = "pending"
 
@@ -34,6 +35,7 @@ UNPROVEN_CAUSES = (
     SendCause.MAYBE_FORMER_TOPIC,
     SendCause.MAYBE_OTHER_SPELLING,
     SendCause.MAYBE_SAME_ID,
+    SendCause.SHARED_OFFSET,
     SendCause.WAITING,
     SendCause.PENDING,
 )

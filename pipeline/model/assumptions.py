@@ -410,6 +410,11 @@ class Assumption(Enum):
         "`starts: earliest` declares.",
         is_temporary=True,
     )
+    OFFSET_HELD_LATER_SEND = Terms(
+        "Each of these offsets held the later of the two sends that were acknowledged with it.",
+        "a broker that took the later send for a retry, or a topic that was created again",
+        "Ask a consumer of the topic which of the two events it has.",
+    )
     IDS_ARE_SPELLED_ALIKE = Terms(
         "Both sides spell these ids alike.",
         "ids that differ only in leading zeros, separators or letter case",

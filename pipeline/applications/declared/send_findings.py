@@ -51,6 +51,8 @@ _CAUSES = {
     "got too few records without a row to hold them.",
     SendCause.MAYBE_SAME_ID: "Their acknowledged offsets hold other records. Earlier rows have the same ids, and have "
     "arrived.",
+    SendCause.SHARED_OFFSET: "A later send was acknowledged with the same offset as each of them. These offsets have "
+    "been removed since, so nothing shows which of the two they held.",
     SendCause.UNDATED: "Nothing shows that they were sent before the copy.",
     SendCause.MAYBE_FORMER_TOPIC: "Nothing shows that the present topic existed when they were sent.",
     SendCause.MAYBE_OTHER_SPELLING: "Records that belong to no send may be these, with another spelling of their ids. "
@@ -64,6 +66,7 @@ _TITLE_ENDS = {
 }
 _ASSUMPTIONS = {
     SendCause.MAYBE_SAME_ID: Assumption.ROWS_ARE_OTHER_EVENTS,
+    SendCause.SHARED_OFFSET: Assumption.OFFSET_HELD_LATER_SEND,
     SendCause.UNDATED: Assumption.SENT_BEFORE_COPY,
     SendCause.MAYBE_FORMER_TOPIC: Assumption.SENT_TO_PRESENT_TOPIC,
     SendCause.MAYBE_OTHER_SPELLING: Assumption.IDS_ARE_SPELLED_ALIKE,

@@ -61,6 +61,7 @@ _SETTLED = (
     SendState.CONFIRMED,
     SendState.MAYBE_FORMER_TOPIC,
     SendState.MAYBE_SAME_ID,
+    SendState.SHARED_OFFSET,
 )
 """No later run learns more about these."""
 

@@ -74,6 +74,7 @@ def judge_missing(
     is_displaced = f"""(holder_high != hash_high OR is_final AND offset >= log_end)
         AND (sent_ms < {moments.begun_ms}) IS NOT TRUE"""
     rows = rows.where(f"copies = 0 OR {is_displaced}")
+    rows = rows.withColumn("has_later_claim", F.expr(_format_has_later_claim(match)))
     conditions = _list_conditions(match, moments, earlier, are_all_whole=are_all_whole)
     cases = " ".join(f"WHEN {sql} THEN {_RANKS[state]}" for state, sql in conditions.items())
     # Of several acknowledged rows with one id, the one that proves least decides.
@@ -150,6 +151,16 @@ def _add_holders(rows: DataFrame, match: SendMatch) -> DataFrame:
     return rows.join(holders, place, "left")
 
 
+def _format_has_later_claim(match: SendMatch) -> str:
+    """Whether a later send without a record was acknowledged with the same offset."""
+    assert match.entry.sent
+    if "offset" not in match.entry.sent.columns:
+        return "false"
+    # The rows without an offset must not all meet in one task.
+    of_offset = "PARTITION BY log, offset, if(offset IS NULL, hash_high, 0)"
+    return f"first(hash_high) OVER ({of_offset} ORDER BY sent_ms DESC, line DESC, hash_high) != hash_high"
+
+
 def _format_is_outbox_row(match: SendMatch) -> str:
     """Such a row does not say that anybody has sent it."""
     assert match.entry.sent
@@ -214,8 +225,9 @@ def _list_conditions(
         SendState.CONFIRMED: f"""({is_before_cut} OR offset < log_start OR sent_ms < {moments.begun_ms})
             AND ({was_decided}) AND was_undecided IS NULL""",
         SendState.UNDATED_AND_CUT: f"{is_before_cut} AND (sent_ms IS NULL OR {is_undated})",
-        SendState.MAYBE_REMOVED: f"{is_offset_gone} OR {is_before_cut} AND {was_seen}",
+        SendState.MAYBE_REMOVED: f"{is_offset_gone} AND NOT has_later_claim OR {is_before_cut} AND {was_seen}",
         SendState.BEFORE_TOPIC: f"aborted_copies = 0 AND sent_ms < {moments.before_topic_ms}",
+        SendState.SHARED_OFFSET: is_offset_gone,
         SendState.NOT_WHOLE: f"if(offset IS NULL, {not are_all_whole}, is_whole IS NOT TRUE)",
         SendState.UNDECODED: f"if(offset IS NULL, {records.undecoded is not None}, holds_no_id)",
         SendState.MAYBE_TOMBSTONE: f"offset IS NULL AND {records.has_tombstones}",

@@ -24,6 +24,8 @@ class SendState(StrEnum):
     """Its offset is gone, or an offset that can have held it. `excused_sends.py` decides the latter."""
     BEFORE_TOPIC = "before_topic"
     """It is more than `max_delay` older than the creation of its topic."""
+    SHARED_OFFSET = "shared_offset"
+    """Its offset is gone, and a later send was acknowledged with it too. The offset excuses only one of them."""
     NOT_WHOLE = "not_whole"
     """The copy may lack a part of a log that it can be in."""
     UNDECODED = "undecoded"
@@ -57,6 +59,7 @@ _COUNTS = {
     SendState.WAITING: InputCount.PENDING,
     SendState.CONFIRMED: InputCount.ARRIVED,
     SendState.MAYBE_SAME_ID: InputCount.MISSING,
+    SendState.SHARED_OFFSET: InputCount.MISSING,
     SendState.UNDATED: InputCount.MISSING,
     SendState.MAYBE_FORMER_TOPIC: InputCount.MISSING,
     SendState.MAYBE_OTHER_SPELLING: InputCount.MISSING,

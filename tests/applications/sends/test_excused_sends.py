@@ -26,6 +26,8 @@ def nights(spark, tmp_path_factory):
     purged = Sender(broker, "purged", OUTBOX).send("a").drop("x", "y", "z")
     export = Sender(broker, "export", OUTBOX).send("a", "b")
     shared = Sender(broker, "shared").send("a", "b").lose_tail("a").send("c")
+    reused = Sender(broker, "reused").send("a").lose_tail("x").send("b")
+    reused.expire().send("c")
     drill = Sender(broker, "drill")
     drill.write("a", "b")
     drill.send("a", "b", "c")
@@ -44,7 +46,19 @@ def nights(spark, tmp_path_factory):
     first = Audit(
         spark,
         root,
-        [quiet, purged, export, shared, drill, ahead, ahead_and_cut, unstarted, early, short],
+        [
+            quiet,
+            purged,
+            export,
+            shared,
+            reused,
+            drill,
+            ahead,
+            ahead_and_cut,
+            unstarted,
+            early,
+            short,
+        ],
     )
     candidates = first.list_missing_ids("quiet")
 
@@ -86,6 +100,13 @@ def test_an_earlier_row_with_the_same_id_does_not_hide_a_lost_one(nights):
         ["maybe_same_id"],
     )
     assert "shared" in {doubt.get("group_id") for doubt in first.run.summary["doubts"]}
+
+
+def test_a_removed_offset_excuses_only_one_of_the_sends_that_were_acknowledged_with_it(nights):
+    first = nights[0]
+    assert first.list_faults("reused") == [("lost?", 1)]
+    assert first.list_causes("reused") == ["shared_offset"]
+    assert "reused" in {doubt.get("group_id") for doubt in first.run.summary["doubts"]}
 
 
 def test_records_before_the_first_acknowledged_offset_are_no_repeats(nights):

@@ -190,7 +190,10 @@ class _Stock:
         removed = self._date_removed(self._output) if self._output else {}
         unseen = {entry: time_ms for entry, time_ms in removed.items() if not entry.was_seen}
         if self._application.style is Style.ACKNOWLEDGED_OFFSETS:
-            told = Counter(duty.inputs[-1].place for duty in missing)
+            rowless = {duty.event.id for duty in self._duties if not duty.has_input}
+            told = Counter(
+                duty.inputs[-1].place for duty in missing if duty.event.id not in rowless
+            )
             return (told - Counter(entry.place for entry in unseen)).total()
         holders, count = sorted(unseen.values()), 0
         for earliest_ms in sorted(self._date_unmasked(missing), reverse=True):
