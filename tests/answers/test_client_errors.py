@@ -44,6 +44,15 @@ from schemas.codes import OFFSETS_TOPIC, TXN_TOPIC
             "likely signals data loss",
             ["Flink: possible data loss"],
         ),
+        (
+            "apiId: 'OFFSET_OUT_OF_RANGE', producerFenced: false, \"unknownMemberId\":false",
+            ["OffsetOutOfRangeException"],
+        ),
+        ("producerFenced: true", ["ProducerFencedException"]),
+        (
+            "The record 7 from topic-partition 'cards-0' has waited for 64 seconds to be acknowledged.",
+            ["TooManyMessagesWithoutAckException"],
+        ),
         ("", []),
     ],
 )

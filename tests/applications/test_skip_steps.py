@@ -52,13 +52,16 @@ def test_a_resumption_is_the_first_commit_across_the_gap(spark, view, before, of
     assert sorted(row.committed_offset for row in rows) == offsets
 
 
-def run_readable(spark, batches, view=None):
+def run_readable(spark, batches, view=None, unknown_below=0):
     batch = f"""(
         SELECT 1 AS replica_id, base_offset AS last_offset, 1 AS records_count, 0 AS timestamp_type,
             producer_id > 0 AS is_transactional, control_type IS NOT NULL AS is_control, *
         FROM VALUES {batches} AS batches(base_offset, producer_id, control_type, max_timestamp_ms))"""
     offsets = "(SELECT 1 AS replica_id, 0 AS first_offset, 6 AS end_offset, 0 AS after_ms)"
-    return run_steps(spark, READABLE, view, {"offsets": "true"}, batch=batch, offsets=offsets)
+    txn = f"(SELECT 1 AS replica_id, 1 AS producer_id, 0 AS first_offset, {unknown_below} AS unknown_below_offset)"
+    return run_steps(
+        spark, READABLE, view, {"offsets": "true"}, batch=batch, offsets=offsets, partition_txn=txn
+    )
 
 
 @pytest.mark.slow
@@ -74,6 +77,13 @@ def test_a_record_waits_for_the_transactions_before_it(spark, view, column, expe
     batches = """(0, 1, NULL, 10), (1, -1, NULL, 11), (2, 1, 0, 30),
         (3, -1, NULL, 40), (4, 2, NULL, 50), (5, -1, NULL, 51)"""
     assert {row.base_offset: row[column] for row in run_readable(spark, batches, view)} == expected
+
+
+@pytest.mark.slow
+def test_a_record_whose_marker_may_be_in_a_gap_is_not_readable(spark):
+    batches = "(0, 1, NULL, 10), (2, 1, NULL, 20), (3, 1, 1, 30)"
+    (row,) = run_readable(spark, batches, unknown_below=2)
+    assert (row.readable.record_count, row.readable.first_offset) == (1, 2)
 
 
 @pytest.mark.slow

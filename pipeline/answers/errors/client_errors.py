@@ -103,6 +103,8 @@ _ORDINARY = (
 _CODE = re.compile(
     r"(?:\bval=|unknown error code |how did this happen\? error code = |\berr-(?=\d+\?))(-?\d{1,3})\b"
 )
+_UNSET_FLAG = r"""["']?\s?[:=]\s?(?i:false)\b"""
+"""Follows the name of a field, as in `producerFenced: false`."""
 _VARYING = re.compile(r"\d(?:[\da-f-]{6,}\b|\d*)")
 """Numbers and hexadecimal ids."""
 
@@ -160,7 +162,8 @@ def _locate_errors(text: str) -> Iterator[tuple[int, ClientError]]:
         own_stems = set(map(_find_stem, error.names))
         starts = [0] if may_be_name and whole in own_stems else []
         starts += _find_starts(
-            [rf"\b{word}\b" for stem in own_stems for word in stems.get(stem, ())], text
+            [rf"\b{word}\b(?!{_UNSET_FLAG})" for stem in own_stems for word in stems.get(stem, ())],
+            text,
         )
         starts += _find_starts(error.messages, lower)
         starts += [match.start() for match in codes if int(match[1]) in error.codes]

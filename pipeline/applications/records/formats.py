@@ -321,23 +321,32 @@ class Decoder:
     def _ask_registry(self, path: str) -> Any:
         import requests
 
+        from pipeline.bronze.cluster.login import https
+
         if self._outage:
             raise ValueError(self._outage)
         user, _, password = self.auth.partition(":")
         try:
-            answer = requests.get(
-                f"{str(self.settings.registry).rstrip('/')}/{path}",
-                auth=(user.encode(), password.encode()) if self.auth else None,  # type: ignore[arg-type]  # bytes keep UTF-8
-                timeout=_TIMEOUT_S,
-                allow_redirects=False,
-            )
+            with https.open_session(https.WHILE_BUSY) as session:
+                answer = session.get(
+                    f"{str(self.settings.registry).rstrip('/')}/{path}",
+                    auth=(user.encode(), password.encode()) if self.auth else None,  # type: ignore[arg-type]  # bytes keep UTF-8
+                    timeout=_TIMEOUT_S,
+                    allow_redirects=False,
+                )
             if answer.status_code == requests.codes.ok:
                 return answer.json()
+        except requests.exceptions.SSLError as error:
+            self._outage = f"the TLS connection to the registry {https.describe_tls_failure(error)}"
+            raise ValueError(self._outage) from None
         except requests.RequestException as error:
             self._outage = f"the registry cannot be read ({type(error).__name__})"
             raise ValueError(self._outage) from None
         hint = f". Check {AUTH_VARIABLE}" if answer.status_code in (401, 403) else ""
-        raise ValueError(f"the registry answers HTTP {answer.status_code}{hint}")
+        failure = f"the registry answers HTTP {answer.status_code}{hint}"
+        if answer.status_code in https.BUSY_STATUSES:
+            self._outage = failure  # Otherwise each further schema id would wait as long.
+        raise ValueError(failure)
 
 
 def load_decoder(settings: Format) -> Decoder:

@@ -77,7 +77,7 @@ def network(monkeypatch):
     monkeypatch.setattr(attempts, "time", network)
     monkeypatch.setattr(tokens, "time", network)
     monkeypatch.setattr(tokens, "_tokens", {})
-    monkeypatch.setattr(requests, "post", network.post)
+    monkeypatch.setattr(requests.Session, "post", network.post)
     monkeypatch.setattr("socket.create_connection", network.connect)
     monkeypatch.setattr(client._Channel, "_exchange", network.exchange)
     return network

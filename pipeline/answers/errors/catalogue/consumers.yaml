@@ -137,6 +137,20 @@ errors:
       - If the error lasts longer, run the command blocked. Do not delete the group, because that removes all
         its offsets.
 
+  - names: [TooManyMessagesWithoutAckException, SRMSG18231]
+    messages:
+      - 'has waited for \d+ seconds to be acknowledged'
+    happened: The application has not acknowledged a record in time, so SmallRye's Kafka connector cannot commit past
+      it. The group's offset stays before that record, and the application can keep running without consuming.
+    written: not_a_write
+    data: Nothing is lost while Kafka keeps the records. After a restart, the records from the committed offset on are
+      delivered again, including those that were already processed.
+    log: They show the group's committed offset, and the records that wait. They do not show acknowledgements.
+    steps:
+      - Find out why the record that the line names was not acknowledged. A method that takes a Message must call ack
+        or nack on every path.
+      - If processing can take that long, raise throttled.unprocessed-record-max-age.ms.
+
   - names: [Timeout of an offset commit]
     messages:
       - 'expired before successfully committing'

@@ -55,10 +55,8 @@ class Tls:
     identity_password: bytes = field(repr=False)
 
     def build_context(self) -> ssl.SSLContext:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context = create_client_context()
         context.check_hostname = self.checks_hostname
-        # Java trusts every certificate of a truststore, not only roots.
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         if self.trusted is None:
             context.load_default_certs()
         else:
@@ -77,6 +75,14 @@ class _Store(NamedTuple):
 
     def encode_certificates(self) -> bytes:
         return b"".join(certificate.public_bytes(Encoding.PEM) for certificate in self.certificates)
+
+
+def create_client_context() -> ssl.SSLContext:
+    """Returns one that checks the chain and the host's name, and trusts no certificate yet."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    # Java trusts every certificate of a truststore, not only roots.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
 
 
 def read_tls(properties: Mapping[str, str]) -> Tls:

@@ -69,6 +69,8 @@ def forget_token(request: TokenRequest) -> None:
 def _request_token(request: TokenRequest) -> _Token:
     import requests  # Slow to import, and few need it.
 
+    from pipeline.bronze.cluster.login import https
+
     name = f"the OAuth token endpoint at {urlsplit(request.endpoint).hostname}"
     form = {
         "grant_type": "client_credentials",
@@ -77,18 +79,18 @@ def _request_token(request: TokenRequest) -> _Token:
     }
     asked_at = time.monotonic()
     try:
-        answer = requests.post(
-            request.endpoint,
-            data={parameter: value for parameter, value in form.items() if value},
-            headers={"Accept": "application/json"},
-            auth=request.credentials,  # type: ignore[arg-type]  # bytes keep UTF-8
-            timeout=_TIMEOUT_S,
-            allow_redirects=False,
-        )
-    except requests.exceptions.SSLError:
+        with https.open_session() as session:
+            answer = session.post(
+                request.endpoint,
+                data={parameter: value for parameter, value in form.items() if value},
+                headers={"Accept": "application/json"},
+                auth=request.credentials,  # type: ignore[arg-type]  # bytes keep UTF-8
+                timeout=_TIMEOUT_S,
+                allow_redirects=False,
+            )
+    except requests.exceptions.SSLError as error:
         raise ConfigError(
-            f"the TLS connection to {name} failed. If a private authority issued its certificate, set "
-            "REQUESTS_CA_BUNDLE to the file with that authority's certificate."
+            f"the TLS connection to {name} {https.describe_tls_failure(error)}."
         ) from None
     except ValueError as error:
         raise ConfigError(

@@ -173,7 +173,7 @@ def test_addresses():
 def test_a_token_is_requested_as_the_java_client_does(load, options, setting, secret, form):
     jaas = f'sasl.jaas.config=a.Module required clientId=" me" clientSecret="a+ *~" {options};'
     sasl = load(f"{OAUTH}{jaas}\nsasl.oauthbearer.header.urlencode={setting}").sasl
-    with mock.patch("requests.post") as post:
+    with mock.patch("requests.Session.post") as post:
         post.return_value.status_code = 200
         sasl.fetch_token()
     assert post.call_args.kwargs["auth"] == (b"me", secret)
