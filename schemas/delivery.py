@@ -418,6 +418,10 @@ DELIVERY = Table(
             "At most so many records in `compared_ranges` had no output, because it may have been removed.",
         ),
         Column("excused_end_offset", "long", "They lie below this offset.", True),
+        _count(
+            "candidate",
+            "The records that may be the lost ones, if only their number is known, and that still have no output.",
+        ),
         Column(
             "undecided_output_count",
             "long",
@@ -429,6 +433,13 @@ DELIVERY = Table(
             "spare_output_count",
             "long",
             "So many of them are left if each excused record has had its output.",
+            True,
+        ),
+        Column(
+            "follows_replaced_run",
+            "boolean",
+            "Whether it has continued from a run with its own id. That run is gone, so a repetition continues from "
+            "this row.",
             True,
         ),
         Column(

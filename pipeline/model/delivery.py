@@ -125,11 +125,18 @@ class Delivery(NamedTuple):
     last_awaited_offset: int | None = None
     excused_count: int | None = None
     excused_end_offset: int | None = None
+    candidate_count: int | None = None
     undecided_output_count: int | None = None
     spare_output_count: int | None = None
+    follows_replaced_run: bool | None = None
     source_end_ms: int | None = None
     after_source_count: int | None = None
     has_other_writers: bool | None = None
+
+    @property
+    def has_losses(self) -> bool:
+        """The candidates of a loss stay open while any lacks its output, even if they no longer prove a number."""
+        return bool(self.lost_count or self.candidate_count)
 
     @property
     def has_faults(self) -> bool:

@@ -18,7 +18,7 @@ from pipeline.model.text import sanitise
 from pipeline.report.range_text import format_range
 from pipeline.report.words import join_some
 
-HOLDS_CANDIDATES = "holds candidates, most of which may not be affected"
+HOLDS_CANDIDATES = "holds candidates, some of which may not be affected"
 _ADDRESSES = re.compile(r"(\w+://)?[^/]+:\d+(,.*)?")
 
 

@@ -29,7 +29,8 @@ NARROW_CANDIDATES = (
 CHECK_CANDIDATES = (
     "The ranges that are not exact are only candidates. Some of them may have had their output, so ask its readers "
     "which ones they lack before you write any of them again. In a compacted topic, an old record that you write again "
-    "replaces the newer value of its key."
+    "replaces the newer value of its key. Accept the finding after the repair, because the audit cannot see whether "
+    "you have chosen the right ones."
 )
 CHECK_REPEATS = (
     "The ranges that are not exact are only candidates. Some of them may belong to another event with the same id, so "

@@ -291,7 +291,8 @@ def _describe_write(entry: DeclaredApplication, causes: Collection[MissingCause]
     write = (
         "If Kafka still has the lost records, write their results directly to the output, with their original "
         f"{identity} (see {cite_page('guides/repair.md')}). Do not send them to the input again, because they would "
-        "count as new records. Moving the pipeline back would repeat all later records."
+        "count as new records. Moving the pipeline back would repeat all later records. If Kafka no longer has them, "
+        "get them from the system that produced them, unless it has sent them again, and accept the finding."
     )
     if entry.upserts:
         write += f" {_describe_merge(entry)}"

@@ -83,6 +83,10 @@ def advise_on_loss(
         steps.append(
             "Accept the finding. Without a time or an offset, the audit cannot see this repair."
         )
+    elif cause is SendCause.BEYOND_REMOVED:
+        steps.append(
+            "Accept the finding, because the audit cannot see whether you have chosen the right candidates."
+        )
     else:
         steps.append(
             "Audit again. If the source no longer has their first rows, accept the finding."

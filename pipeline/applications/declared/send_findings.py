@@ -152,7 +152,8 @@ def find_missing_sends(
     ranges = group_rows(facts.select(_RANGES), _get_finding)
     limit_ms = entry.pause_limit_ms + facts.config.clock_skew_ms
     for sends in sorted(_list_missing(facts, entry), key=str):
-        if not sends.send_count or sends.cause == SendCause.PENDING:
+        # Candidates prove a loss only while they are more than may have been removed.
+        if sends.send_count <= sends.excused_count or sends.cause == SendCause.PENDING:
             continue
         if sends.cause != SendCause.WAITING:
             yield _describe_loss(facts, entry, row, sends, ranges[_get_finding(sends)])

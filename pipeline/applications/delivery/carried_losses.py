@@ -27,7 +27,7 @@ def carry_losses(
 ) -> DataFrame | None:
     """Takes the pipeline's rows of the comparison, and returns `ranges.COLUMNS`."""
     windows = judgement.windows
-    if windows.tables or not any(row.lost_count for row in windows.earlier.inputs.values()):
+    if windows.tables or not windows.earlier.may_have_losses:
         return None
     stored = windows.earlier.read(run, windows.entry, DELIVERY_RANGE)
     is_lost = F.col("effect") == RecordFault.LOST.value
@@ -60,15 +60,14 @@ def carry_losses(
     stand_ins = stored.where(is_lost & F.expr(_IS_BEYOND_REMOVED)).selectExpr(f"{_SIZE} AS size")
     ended = pieces.where(f"candidate AND NOT ({is_left})").selectExpr(f"-({_SIZE}) AS size")
     ((lost_count,),) = stand_ins.union(ended).agg(F.sum("size")).collect()
-    if lost_count and lost_count > 0:
-        left = pieces.where(f"candidate AND {is_left}")
-        parts.append(
-            describe_shortfall(
-                windows.entry,
-                left,
-                MissingCause.BEYOND_REMOVED,
-                fault_count=lost_count,
-                is_exact=False,
-            )
+    # The other candidates stay even without a stand-in, because the wrong ones may have been written.
+    parts.append(
+        describe_shortfall(
+            windows.entry,
+            pieces.where(f"candidate AND {is_left}"),
+            MissingCause.BEYOND_REMOVED,
+            fault_count=max(lost_count or 0, 0),
+            is_exact=False,
         )
+    )
     return unite([part.select(ranges.COLUMNS) for part in parts])

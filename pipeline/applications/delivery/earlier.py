@@ -86,6 +86,11 @@ class EarlierRun(NamedTuple):
     former_key: tuple[str, str] | None = None
 
     @property
+    def may_have_losses(self) -> bool:
+        """A run with the same id may have been killed between storing its losses and storing their number."""
+        return self.is_replaced or any(row.has_losses for row in self.all_inputs.values())
+
+    @property
     def is_before_1_5(self) -> bool:
         return bool(self.run_id) and all(
             row.covered_offset is None for row in self.all_inputs.values()
@@ -203,8 +208,9 @@ def find_earlier_run(run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplicat
         rows = rows or _find_moved(run, tables, entry, table_ids)
         if not rows or rows[0].copied_ms > logs.copied_ms:
             continue
-        if stored is run.replaced_run and rows[0].copied_ms == logs.copied_ms:
-            continue  # A run that is repeated with its copy begins where it began before.
+        is_repeated = stored is run.replaced_run and rows[0].copied_ms == logs.copied_ms
+        if is_repeated and not any(row.follows_replaced_run for row in rows):
+            continue  # A run that is repeated with its copy begins where it began before, if that is still there.
         key = rows[0].group_id, rows[0].output
         former_key = former_key or key
         declaration = _restate(rows[0], stored["summary"], entry)

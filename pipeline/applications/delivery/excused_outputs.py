@@ -145,11 +145,10 @@ def _find_loss(
     cause: MissingCause,
 ) -> UnexcusedLoss | None:
     missing_count = judgement.count(InputFate.MAYBE_REMOVED)
-    letters = judgement.windows.dead_letters
-    letter_count = letters.unmatched_count + letters.expired_count if letters else 0
+    other_count = _count_otherwise_explained(judgement)
     allowances = [
-        Allowance(own.after_ms, own.excused_count + letter_count)
-        for own in accounting.list_allowances(removed, missing_count - letter_count)
+        Allowance(own.after_ms, own.excused_count + other_count)
+        for own in accounting.list_allowances(removed, missing_count - other_count)
     ]
     zones = {
         own: _find_covered(judgement, own, is_proof=cause is MissingCause.BEYOND_REMOVED)
@@ -174,6 +173,20 @@ def _find_loss(
         further_candidates=with_same_id,
     )
     return UnexcusedLoss(ranges, split_count(shortfall.lost_count, counts[shortfall.allowance]))
+
+
+def _count_otherwise_explained(judgement: PipelineJudgement) -> int:
+    """Counts the missing records that may have a dead letter, or that an earlier run has reported already."""
+    letters = judgement.windows.dead_letters
+    count = letters.unmatched_count + letters.expired_count if letters else 0
+    rows = judgement.windows.earlier.inputs
+    # After a doubt, this run decides the same records again.
+    is_decided_again = any(
+        missing.start < (row.due_offset or 0)
+        for key, row in rows.items()
+        if (missing := judgement.find_extent(InputFate.MAYBE_REMOVED, key))
+    )
+    return count + is_decided_again * sum(row.lost_count or 0 for row in rows.values())
 
 
 def _find_covered(judgement: PipelineJudgement, allowance: Allowance, *, is_proof: bool) -> Zone:

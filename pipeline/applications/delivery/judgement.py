@@ -416,7 +416,7 @@ class PipelineJudgement:
     @property
     def _may_have_late_repairs(self) -> bool:
         """Whether a new output may repair an earlier loss, whose input is gone."""
-        has_losses = any(row.lost_count for row in self._earlier.inputs.values())
+        has_losses = any(row.has_losses for row in self._earlier.inputs.values())
         return has_losses and any(log.start for log in self.windows.inputs)
 
     def _note(self, obstacle: DeliveryObstacle, text: str) -> None:

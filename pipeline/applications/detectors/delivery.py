@@ -77,6 +77,7 @@ from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication, is_continued_by
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
+from schemas.delivery import MissingCause
 from schemas.gold import Effect
 
 CODE = "delivery"
@@ -382,9 +383,13 @@ def _is_corrected(facts: Facts, finding: Finding) -> bool:
 def _has_ranges(
     facts: Facts, entry: DeclaredApplication, finding: Finding, *effects: Effect
 ) -> bool:
-    """Whether this run has found one of some effects at an offset of an earlier finding."""
+    """Whether this run has one of some effects, or an open candidate of a loss, at an offset of an earlier finding."""
     missing = group_rows(
-        (row for row in list_ranges(facts) if row.effect in effects),
+        (
+            row
+            for row in list_ranges(facts)
+            if row.effect in effects or row.cause == MissingCause.BEYOND_REMOVED
+        ),
         attrgetter("group_id", "output", "topic", "partition"),
     )
     return any(

@@ -121,12 +121,14 @@ class SendCheck:
         row = describe_pipeline(self._logs, self.entry)._replace(
             table_version=self.source.version,
             has_shared_ids=_has_shared_ids(match),
+            follows_replaced_run=self._earlier.is_replaced,
             lost_count=0,
+            candidate_count=0,
             awaited_count=0,
         )
         missing = None
         earlier = self._earlier_row
-        has_earlier_rows = earlier and (earlier.lost_count or earlier.has_awaited)
+        has_earlier_rows = self._earlier.may_have_losses or (earlier and earlier.has_awaited)
         if match.count("missing") or match.may_lack_copies or has_earlier_rows:
             row, missing = self._follow_missing(match, row, moments)
         row, surplus_ranges = self._find_surplus(match, row)
@@ -195,7 +197,7 @@ class SendCheck:
         judged = judge_missing(match, moments, self._logs, self._earlier, undecided)
         judged = judged.withColumn("is_unread", F.lit(False))
         carried_parts = []
-        if earlier and earlier.lost_count:
+        if self._earlier.may_have_losses:
             losses = keep_rows(nights.carry_losses(match, stored))
             judged = nights.keep_lost(judged, losses)
             carried_parts.append(losses)
@@ -220,7 +222,11 @@ class SendCheck:
         missing = keep_rows(missing_sends.tabulate_missing(match, judged, copies, carried))
         counts = missing_sends.count_missing(missing)
         self._excused_count = counts.excused_count
-        row = row._replace(lost_count=counts.lost_count, awaited_count=counts.awaited_count)
+        row = row._replace(
+            lost_count=counts.lost_count,
+            candidate_count=counts.candidate_count,
+            awaited_count=counts.awaited_count,
+        )
         if counts.waiting_since_ms:
             row = row._replace(waiting_since_ms=counts.waiting_since_ms, is_wait_proven=True)
         if counts.lost_count:
@@ -339,6 +345,18 @@ class SendCheck:
                 reason = reason.format(undecoded=match.records.undecoded, wrong_times=wrong_times)
                 sends = f"{format_count(count, 'send')} {plural(count, 'was', 'were')}"
                 yield obstacle, f"{sends} not found in {output}, but {reason}"
+        if match.has_wrong_offsets and match.count("missing"):
+            yield (
+                DeliveryObstacle.NO_MATCH,
+                f"most sends that have arrived are not at the offsets that {source} gives. Correct these columns, or "
+                "leave out partition and offset",
+            )
+        if match.may_end_in_cut_id():
+            yield (
+                DeliveryObstacle.NOT_DECODED,
+                f"the last row of {source} has no line end, and has the id of another row, so it may be half written. "
+                "If it is whole, add the line end",
+            )
         if rows.without_outcome:
             yield (
                 DeliveryObstacle.NOT_DECODED,

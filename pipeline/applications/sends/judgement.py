@@ -32,8 +32,11 @@ _LOGS = (
     "log int, topic string, partition int, log_start bigint, replicated_end bigint, log_end bigint, "
     "is_whole boolean, is_final boolean, decided_start bigint, decided_end bigint"
 )
+_FAR_AHEAD_MS = 31 * 86_400_000
+"""A time that is so far after the copy is probably wrong, and would keep its send pending for too long."""
 _CAUSE = f"""CASE
     WHEN aborted_copies > 0 THEN '{SendCause.ABORTED}'
+    WHEN has_wrong_offsets THEN '{SendCause.NOT_IN_LOG}'
     WHEN holder_ms < sent_ms THEN '{SendCause.TAKEN_FOR_RETRY}'
     WHEN holder_ms > sent_ms OR is_final AND offset >= log_end THEN '{SendCause.LOG_CUT}'
     WHEN offset < log_end THEN '{SendCause.OFFSET_TAKEN}'
@@ -75,6 +78,7 @@ def judge_missing(
         AND (sent_ms < {moments.begun_ms}) IS NOT TRUE"""
     rows = rows.where(f"copies = 0 OR {is_displaced}")
     rows = rows.withColumn("has_later_claim", F.expr(_format_has_later_claim(match)))
+    rows = rows.withColumn("has_wrong_offsets", F.lit(match.has_wrong_offsets))
     conditions = _list_conditions(match, moments, earlier, are_all_whole=are_all_whole)
     cases = " ".join(f"WHEN {sql} THEN {_RANKS[state]}" for state, sql in conditions.items())
     # Of several acknowledged rows with one id, the one that proves least decides.
@@ -206,7 +210,8 @@ def _list_conditions(
         OR {moments.is_table_due} AND (sent_ms IS NOT NULL OR NOT {is_outbox_row})) IS TRUE"""
     # A log that still grows will pass the offset of a send, and a later run can then decide it.
     is_undated = f"""NOT {is_due} AND if(sent_ms IS NULL,
-        offset IS NULL OR is_final IS NOT FALSE, {moments.has_wrong_times or not match.source.has_time_zone})"""
+        offset IS NULL OR is_final IS NOT FALSE,
+        {moments.has_wrong_times or not match.source.has_time_zone} OR sent_ms > {moments.latest_ms + _FAR_AHEAD_MS})"""
     is_before_cut = _format_is_before_cut(moments)
     # The cleaner never puts another record at an offset.
     is_offset_gone = "offset < log_start AND holds_record IS NULL"

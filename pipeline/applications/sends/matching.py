@@ -39,6 +39,7 @@ _OF_ID = {
     "unknown_rows": f"count_if(outcome = '{SendOutcome.UNKNOWN}')",
     "failed_rows": f"count_if(outcome = '{SendOutcome.FAILED}')",
     "placed_rows": "count(told_offset)",
+    "told_offset": "max(told_offset)",
     "first_ms": f"min(if({IS_ACKNOWLEDGED}, sent_ms, NULL))",
     "last_ms": "max(sent_ms)",
     "copies": "count_if(is_readable)",
@@ -61,6 +62,7 @@ _TOTALS = {
     "lacking_copies": f"count_if({LACKS_COPIES})",
     "failed_but_readable": f"count_if({IS_FAILED_BUT_READABLE})",
     "shared": "count_if(acknowledged_rows > 1 AND copies > 1)",
+    "misplaced": "count_if(acknowledged_rows = 1 AND copies = 1 AND told_offset != copy_offset)",
     "matched": f"count_if({HAS_ROW} AND copies + open_copies + aborted_copies > 0)",
     "own_records": f"sum(if({HAS_ROW}, copies, 0))",
     "other_records": f"sum(if({HAS_ROW}, 0, copies))",
@@ -72,6 +74,8 @@ _TOTALS = {
     "last_offset": f"max(if({_HAS_ARRIVED}, copy_offset, NULL))",
     "first_offset_ms": f"min_by(first_ms, if({_HAS_ARRIVED}, copy_offset, NULL))",
 }
+_MANY_MISPLACED = 10
+"""A few sends may have been repaired by hand."""
 _LOGS = "log int, topic string, partition int, replica_id bigint"
 
 
@@ -83,6 +87,7 @@ class IdTotals(NamedTuple):
         dropped: Those that are not.
         lacking_copies: Ids with a record, but with more acknowledged rows.
         shared: Ids with several acknowledged rows and several records.
+        misplaced: Sends whose only record is not at their acknowledged offset.
         matched: Sends with a record, even an aborted one.
         new_other_records: The records of no send, also open ones, after those that the earlier run has decided.
         last_ms: The time of the newest row.
@@ -98,6 +103,7 @@ class IdTotals(NamedTuple):
     lacking_copies: int
     failed_but_readable: int
     shared: int
+    misplaced: int
     matched: int
     own_records: int
     other_records: int
@@ -193,6 +199,22 @@ class SendMatch:
         assert self.entry.sent
         has_offsets = "offset" in self.entry.sent.columns
         return has_offsets and not self.entry.deduplicates and self.count("lacking_copies") > 0
+
+    @property
+    def has_wrong_offsets(self) -> bool:
+        """Whether the sends that have arrived refute the offsets of the source."""
+        count = self.count("misplaced")
+        return count >= _MANY_MISPLACED and 2 * count > self.count("arrived")
+
+    def may_end_in_cut_id(self) -> bool:
+        """Whether the unfinished last row of a file has the id of another, as if 120 had been cut to 12."""
+        line = self.source.unfinished_line
+        if line is None or not (self.count("lacking_copies") or self.count("shared")):
+            return False
+        lines = self.sends.groupBy(ID).agg(
+            F.min("line").alias("first"), F.max("line").alias("last")
+        )
+        return not lines.where(f"first < {line:d} AND last = {line:d}").isEmpty()
 
     def read_candidates(self, wanted: DataFrame) -> DataFrame:
         """Returns at least the rows with some values, even those that the sieve has dropped."""

@@ -36,6 +36,7 @@ class MissingCounts(NamedTuple):
     """`excused_count` is the number of candidates for a loss that may have arrived."""
 
     lost_count: int
+    candidate_count: int
     excused_count: int
     awaited_count: int
     waiting_since_ms: int | None
@@ -123,8 +124,9 @@ def count_missing(missing: DataFrame) -> MissingCounts:
     )
     is_waiting = f"cause = '{SendCause.WAITING}'"
     (counts,) = findings.selectExpr(
-        f"coalesce(sum(if({IS_PROVEN}, send_count - excused_count, 0)), 0)",
-        "coalesce(sum(excused_count), 0)",
+        f"coalesce(sum(if({IS_PROVEN}, greatest(send_count - excused_count, 0), 0)), 0)",
+        "coalesce(sum(if(excused_count > 0, send_count, 0)), 0)",
+        "coalesce(sum(least(excused_count, send_count)), 0)",
         f"coalesce(sum(if({is_waiting} OR cause = '{SendCause.PENDING}', send_count, 0)), 0)",
         f"min(if({is_waiting}, first_ms, NULL))",
     ).collect()

@@ -81,13 +81,11 @@ def carry_losses(match: SendMatch, stored: DataFrame) -> DataFrame:
     left = losses.join(count_at(match, losses), "locator", "left").withColumn(
         "send_count", F.expr(f"greatest(send_count - {repaired}, 0)")
     )
-    # Candidates prove a loss only while they are more than may have been removed.
-    is_excused = "sum(send_count) OVER (PARTITION BY cause, origin, topic) <= excused_count"
     return left.selectExpr(
         "locator",
         "cause",
         "origin",
-        f"if({is_excused}, 0, send_count) AS send_count",
+        "send_count",
         "other_count",
         "coalesce(excused_count, 0) AS excused_count",
         "aborted_records",

@@ -59,8 +59,8 @@ _DOUBTS = {
     ),
     DoubtRule.MISSING_RECORDS: (
         DoubtKind.UNPROVEN_FAULT,
-        "the output of {group} lacks records, and nothing shows whether they are lost. See finding {id}, and accept "
-        "it if they are not, or are repaired",
+        "the output of {group} lacks records, and nothing shows whether they are lost. See finding {id}. Accept "
+        "it when you have checked or repaired the records",
     ),
     DoubtRule.UNHEALTHY_LOG: (
         DoubtKind.UNPROVEN_FAULT,

@@ -1,6 +1,7 @@
 """How many records a pipeline has lost if retention or the cleaner has taken some, and when that finding ends."""
 
 import random
+import shutil
 
 import pytest
 
@@ -82,7 +83,8 @@ def nights(spark, tmp_path_factory):
     unique = Relay(broker, "unique").relay("abcdef")
     unique.settings["deduplicates"] = True
     relays.append(unique)
-    for relay in (thinned, repaired):
+    relays.append(wrong_repair := Relay(broker, "wrong_repair"))
+    for relay in (thinned, repaired, wrong_repair):
         relay.relay("abcdefg", lost="cde").clean(relay.output, 1)
     late = Relay(broker, "repaired_late").relay("abc", lost="b")
     relays.append(late)
@@ -105,7 +107,8 @@ def nights(spark, tmp_path_factory):
 
     late.expire(late.input).write("b").relay("d")
     thinned.write("c")
-    repaired.write(*"cde")
+    repaired.write(*"bcde")
+    wrong_repair.write(*"bcd")
     seen.relay("ghi", lost="h").clean(seen.output, 1, 2, 3)
     unique.expire(unique.input).relay("ghi", lost="h").clean(unique.output, 1, 2, 3)
     thinned_input.write("c").clean(thinned_input.input, 3)
@@ -133,9 +136,10 @@ def test_a_hole_excuses_one_record(nights):
     assert [nights[0].count("thinned", name) for name in ("arrived", "unchecked")] == [3, 1]
 
 
-def test_each_repaired_candidate_lowers_the_number_until_the_loss_ends(nights):
+def test_a_repaired_candidate_lowers_the_number_but_only_all_of_them_end_the_loss(nights):
     assert describe_loss(nights[1], "thinned") == (2, [1, 3, 4])
     assert nights[1].findings["repaired_thinned"]["lost"]["status"] == "resolved"
+    assert nights[1].findings["wrong_repair"]["lost"]["status"] == "open"
 
 
 def test_an_output_that_a_run_has_seen_excuses_no_later_record(nights):
@@ -274,3 +278,8 @@ def test_a_repeated_run_id_keeps_the_waiting_and_the_lost_records(spark, tmp_pat
     assert describe_loss(second, "stalled") == (3, [2, 3, 4])
     assert describe_loss(second, "lossy") == (2, [1, 2])
     assert second.count("lossy", "lost") == 2
+
+    broker.now_ms = second.copied_ms - 2_000  # After a kill, the night is repeated with its copy.
+    shutil.rmtree(tmp_path / f"night-{second.copied_ms}")
+    again = Night(spark, tmp_path, [stalled, lossy], run_id="nightly")
+    assert [again.count(name, "lost") for name in ("stalled", "lossy")] == [3, 2]

@@ -23,6 +23,7 @@ def lose_beside_quiet_partition(sender):
 def nights(spark, tmp_path_factory):
     broker, root = Broker(random.Random(0)), tmp_path_factory.mktemp("excused-sends")
     quiet = lose_beside_quiet_partition(Sender(broker, "quiet", OUTBOX))
+    wrong = lose_beside_quiet_partition(Sender(broker, "wrong", OUTBOX))
     purged = Sender(broker, "purged", OUTBOX).send("a").drop("x", "y", "z")
     export = Sender(broker, "export", OUTBOX).send("a", "b")
     shared = Sender(broker, "shared").send("a", "b").lose_tail("a").send("c")
@@ -36,6 +37,11 @@ def nights(spark, tmp_path_factory):
     ahead_and_cut.write("purged")
     ahead_and_cut.send("a").drop("x").send("b")
     broker.log_starts[ahead_and_cut.name, 0] = 1
+    far = Sender(broker, "far", OUTBOX).send("a").drop("x").send("b")
+    far.rows[1]["time"] += 3_650 * 86_400_000
+    constant = Sender(broker, "constant").send(*"abcdefghijkl").lose_tail("x").send("m")
+    for row in constant.rows:
+        row["offset"] = 0
     unstarted = Sender(broker, "unstarted", OUTBOX).drop("x", "y")
     for row in ahead.rows + ahead_and_cut.rows:
         row["time"] += 5 * 3_600_000
@@ -48,6 +54,7 @@ def nights(spark, tmp_path_factory):
         root,
         [
             quiet,
+            wrong,
             purged,
             export,
             shared,
@@ -55,6 +62,8 @@ def nights(spark, tmp_path_factory):
             drill,
             ahead,
             ahead_and_cut,
+            far,
+            constant,
             unstarted,
             early,
             short,
@@ -62,12 +71,13 @@ def nights(spark, tmp_path_factory):
     )
     candidates = first.list_missing_ids("quiet")
 
-    quiet.write("x", "y", "z")
+    quiet.write("quiet", "x", "y", "z")
+    wrong.write("quiet", "x", "y")
     purged.delete_rows("a", "x", "y", "z").write("x")
     export.send("e").wait()
     early.expire().send("b")
     unstarted.delete_rows("x", "y").send("a").wait()
-    return first, Audit(spark, root, [quiet, purged, export, unstarted, early]), candidates
+    return first, Audit(spark, root, [quiet, wrong, purged, export, unstarted, early]), candidates
 
 
 def test_a_quiet_partition_excuses_only_its_own_offsets(nights):
@@ -76,6 +86,7 @@ def test_a_quiet_partition_excuses_only_its_own_offsets(nights):
     assert first.count("quiet") == {"arrived": 2, "missing": 3, "unchecked": 1}
     assert candidates == ["quiet", "x", "y", "z"]
     assert [row["status"] for row in second.findings["quiet"]] == ["resolved"]
+    assert [row["status"] for row in second.findings["wrong"]] == ["open"]
 
 
 def test_waiting_rows_that_are_deleted_are_lost_unless_a_record_can_be_theirs(nights):
@@ -117,6 +128,19 @@ def test_times_after_the_copy_keep_no_send_pending(nights):
     assert (nights[0].list_faults("ahead"), nights[0].rows["ahead"]["obstacle"]) == (
         [("lost?", 1)],
         "not_due",
+    )
+
+
+def test_a_time_far_in_the_future_keeps_no_send_pending(nights):
+    assert nights[0].list_faults("far") == [("lost?", 1)]
+
+
+def test_offsets_that_the_arrived_sends_refute_show_no_cause(nights):
+    first = nights[0]
+    assert first.list_faults("constant") == [("lost", 1)]
+    assert (first.list_causes("constant"), first.rows["constant"]["obstacle"]) == (
+        ["not_in_log"],
+        "no_match",
     )
 
 

@@ -405,7 +405,7 @@ class PipelineWindows:
         """The offsets from the first to the last earlier loss, if a run that does not find them proves no repair."""
         is_thinned = self.timeline.is_output_cut or any(log.may_be_compacted for log in self.inputs)
         has_losses = any(
-            row.lost_count or row.removed_count for row in self.earlier.inputs.values()
+            row.has_losses or row.removed_count for row in self.earlier.inputs.values()
         )
         if not (self.entry.compares_ids and is_thinned and has_losses):
             return {}

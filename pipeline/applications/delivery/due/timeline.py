@@ -261,7 +261,7 @@ class Timeline:
             # The output may carry the timestamps of its input, unless it is newer than all input.
             later = self._logs.find_offsets_after(self._inputs, self._cut_ms - 1)
             offset = max(offset, later.get(log.key, log.end if later else 0))
-        is_settled = earlier and self._earlier.is_complete and not earlier.lost_count
+        is_settled = earlier and self._earlier.is_complete and not earlier.has_losses
         return max(offset, earlier_due) if is_settled else offset
 
     def _find_earlier_end(self, log: Log) -> int:

@@ -20,7 +20,13 @@ from pipeline.applications.delivery.results.compared_ranges import add_range
 from pipeline.applications.delivery.results.input_counts import InputCounter, InputTally
 from pipeline.applications.delivery.results.output_counts import count_outputs
 from pipeline.applications.delivery.results.ranges import FaultKey
-from pipeline.applications.records.fates import ComparisonSign, InputFate, RecordFault, Recount
+from pipeline.applications.records.fates import (
+    ComparisonSign,
+    FaultCandidate,
+    InputFate,
+    RecordFault,
+    Recount,
+)
 from pipeline.applications.records.request import LogWindow
 from pipeline.bronze.inputs.spark_checkpoint import SparkCheckpoint
 from pipeline.model.delivery import Delivery
@@ -85,6 +91,7 @@ def list_rows(
             arrived_count=_count_all_arrived(judgement, log, missed),
             removed_count=count(log, Effect.REMOVED),
             lost_count=count(log, RecordFault.LOST),
+            candidate_count=count(log, FaultCandidate.LOST),
             repeated_count=count(log, RecordFault.REPEATED),
             aborted_count=count(log, RecordFault.ABORTED),
             unexpected_count=unexpected,
@@ -246,6 +253,7 @@ def _describe_position(windows: PipelineWindows, log: Log) -> Delivery:
         topic_id=log.topic_id,
         table_version=windows.tables[0].version if len(windows.tables) == 1 else None,
         end_offset=log.stable_end,
+        follows_replaced_run=windows.earlier.is_replaced,
         first_partition_count=windows.first_partition_counts.get(log.topic),
     )
     if earlier and (not progress or earlier.position == progress.position):
