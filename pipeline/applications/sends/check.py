@@ -337,8 +337,11 @@ class SendCheck:
         source = self.entry.sent.location.name
         rows = match.row_totals
         wrong_times = ""
+        undated = self._states.get(SendState.UNDATED)
         if moments.has_wrong_times:
             wrong_times = ", because sends that have arrived are dated after the copy"
+        elif undated and (undated.last_ms or NEVER) > moments.latest_ms:
+            wrong_times = ", because their times lie after it"
         for state, (obstacle, reason) in DOUBTS.items():
             if total := self._states.get(state):
                 count = total.send_count

@@ -245,7 +245,9 @@ def _judge_without_finding(
     if pending:
         return _describe_pending(passage, pending[0], findings)
     return Fact(
-        Word.UNKNOWN, f"{state} The audit reports no loss. {_explain_silence(entry)}", "no_finding"
+        Word.UNKNOWN,
+        f"{state} The audit reports no loss of {entry.name}. {_explain_silence(entry)}",
+        "no_finding",
     )
 
 
@@ -268,6 +270,6 @@ def _explain_silence(entry: DeclaredApplication) -> str:
     if not entry.outputs_per_input.min:
         return f"The declaration allows {entry.name} to drop records."
     return (
-        "The record may lie before the start of the pipeline, retention or a delete may have removed its output, or "
-        "the output has changed since the audit."
+        "The record may lie before the start of the pipeline. Or retention, compaction or a delete has removed its "
+        "output, or the output has changed since the audit."
     )
