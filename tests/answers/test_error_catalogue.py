@@ -118,7 +118,7 @@ def test_each_message_of_a_client_gets_its_entries_and_no_other(client):
         "java.lang.IllegalStateException: duplicate transaction manager",
         'level=warn msg="dropping a stale connection"',
         "Transaction synchronization is not active",
-        "TooManyMessagesWithoutAckException",
+        "TooManyMessagesInLedgerException",
     ],
 )
 def test_an_unknown_line_is_offered_no_symptom(line):
