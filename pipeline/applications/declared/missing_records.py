@@ -33,8 +33,8 @@ _SENTENCES = {
     "Nothing shows which ones, so the ranges that are not exact list all candidates.",
     MissingCause.BEYOND_COMPACTED: "Compaction may have removed other input records with the same ids, but fewer than "
     "there are further outputs. Nothing shows which ones, so the ranges that are not exact list all candidates.",
-    MissingCause.MAYBE_OUTPUT_REMOVED: "Retention or compaction has removed some outputs. These were too old to be "
-    "theirs, or have already excused other missing records.",
+    MissingCause.MAYBE_OUTPUT_REMOVED: "Retention or compaction has removed some outputs. But those offsets seem too "
+    "old for these records, or have already excused other missing records.",
     MissingCause.LEFT_INPUT: "An earlier run saw records wait for their output. Retention has since deleted them from "
     "the input, and the output has got too few records without an input to hold them.",
     MissingCause.MAYBE_COMPACTED: "An earlier run saw records wait for their output, and no new output can be theirs. "

@@ -57,9 +57,8 @@ def choose_cause(judgement: PipelineJudgement, keys: Collection[Partition]) -> M
     if any(log.may_be_compacted for log in windows.inputs if log.key in keys):
         return MissingCause.MAYBE_COMPACTED
     if windows.entry.deduplicates:
-        return (
-            MissingCause.MAYBE_DUPLICATE
-        )  # A newer duplicate may now pass for the input of their output.
+        # A newer duplicate may now pass for the input of their output.
+        return MissingCause.MAYBE_DUPLICATE
     # The rows of a table may have come and gone since the earlier run.
     return MissingCause.MAYBE_REMOVED if windows.entry.tables else MissingCause.LEFT_INPUT
 

@@ -128,7 +128,9 @@ def find_unexcused_loss(judgement: PipelineJudgement, result: DataFrame) -> Unex
         unproven_cause = MissingCause.MAYBE_DUPLICATE
     if proven := _find_loss(judgement, result, removed, MissingCause.BEYOND_REMOVED):
         return proven
-    if set(spare) == set(removed) and not any(map(_begins_after_cut, judgement.request.inputs)):
+    if sorted(spare) == sorted(removed) and not any(
+        map(_begins_after_cut, judgement.request.inputs)
+    ):
         return None
     return _find_loss(judgement, result, spare, unproven_cause)
 

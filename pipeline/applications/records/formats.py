@@ -330,7 +330,7 @@ class Decoder:
             with https.open_session(https.WHILE_BUSY) as session:
                 answer = session.get(
                     f"{str(self.settings.registry).rstrip('/')}/{path}",
-                    auth=(user.encode(), password.encode()) if self.auth else None,  # type: ignore[arg-type]  # bytes keep UTF-8
+                    auth=(user.encode(), password.encode()) if self.auth else None,  # type: ignore[arg-type]  # requests would send text as Latin-1
                     timeout=_TIMEOUT_S,
                     allow_redirects=False,
                 )

@@ -332,10 +332,7 @@ class SendCheck:
     def _list_doubts(
         self, match: SendMatch, row: Delivery, moments: SendMoments
     ) -> Iterator[tuple[DeliveryObstacle, str]]:
-        assert self.entry.sent
         output = self.entry.output_name
-        source = self.entry.sent.location.name
-        rows = match.row_totals
         wrong_times = ""
         undated = self._states.get(SendState.UNDATED)
         if moments.has_wrong_times:
@@ -348,53 +345,8 @@ class SendCheck:
                 reason = reason.format(undecoded=match.records.undecoded, wrong_times=wrong_times)
                 sends = f"{format_count(count, 'send')} {plural(count, 'was', 'were')}"
                 yield obstacle, f"{sends} not found in {output}, but {reason}"
-        if match.has_wrong_offsets and match.count("missing"):
-            yield (
-                DeliveryObstacle.NO_MATCH,
-                f"most sends that have arrived are not at the offsets that {source} gives. Correct these columns, or "
-                "leave out partition and offset",
-            )
-        if match.may_end_in_cut_id():
-            yield (
-                DeliveryObstacle.NOT_DECODED,
-                f"the last row of {source} has no line end, and has the id of another row, so it may be half written. "
-                "If it is whole, add the line end",
-            )
-        if rows.without_outcome:
-            yield (
-                DeliveryObstacle.NOT_DECODED,
-                f"the outcome of {format_count(rows.without_outcome, 'row')} of {source} is none of acknowledged, "
-                "failed and unknown. Write a query that converts it",
-            )
-        if rows.without_id:
-            text = f"the id of {format_count(rows.without_id, 'row')} of {source} is null or empty"
-            if rows.first_line_without_id is not None:
-                text += f", first in line {rows.first_line_without_id:,}"
-            yield DeliveryObstacle.NOT_DECODED, text
-        if rows.in_other_case:
-            yield (
-                DeliveryObstacle.NO_MATCH,
-                f"the topic of {format_count(rows.in_other_case, 'row')} of {source} differs from {output} only in its "
-                "letter case. Correct these rows, or leave them out with a query",
-            )
         is_new = not nights.has_ever_matched(self._earlier)
-        if is_new and not rows.all and match.count("other_records"):
-            yield (
-                DeliveryObstacle.NO_MATCH,
-                f"{source} has no rows, although {output} has records. Check that it is the right source, and that "
-                "it keeps each row until an audit has seen it",
-            )
-        if rows.all == rows.of_other_topics > 0:
-            text = (
-                f"{source} has no row of {output}: its column for the topic names only other topics"
-            )
-            yield DeliveryObstacle.NO_MATCH, text
-        if _has_shared_ids(match):
-            yield (
-                DeliveryObstacle.AMBIGUOUS,
-                "many ids have several acknowledged rows, so a repeat proves nothing, and a loss can stay hidden. "
-                "Set by to a unique event id",
-            )
+        yield from _list_source_doubts(match, is_new=is_new)
         # The finding about a source that has stopped says the same, and can be accepted.
         has_decided = not is_new or row.has_faults or row.after_source_count
         # A send that has arrived before it was due says nothing about the others of its time.
@@ -431,6 +383,60 @@ class SendCheck:
                 due_offset=decided.stop,
                 end_offset=log.end,
             )
+
+
+def _list_source_doubts(
+    match: SendMatch, *, is_new: bool
+) -> Iterator[tuple[DeliveryObstacle, str]]:
+    """Yields what is wrong with the rows of the source. With `is_new`, no earlier run has found one of its sends."""
+    assert match.entry.sent
+    output = match.entry.output_name
+    source = match.entry.sent.location.name
+    rows = match.row_totals
+    if match.has_wrong_offsets and match.count("missing"):
+        yield (
+            DeliveryObstacle.NO_MATCH,
+            f"most sends that have arrived are not at the offsets that {source} gives. Correct these columns, or "
+            "leave out partition and offset",
+        )
+    if match.may_end_in_cut_id():
+        yield (
+            DeliveryObstacle.NOT_DECODED,
+            f"the last row of {source} has no line end, and has the id of another row, so it may be half written. "
+            "If it is whole, add the line end",
+        )
+    if rows.without_outcome:
+        yield (
+            DeliveryObstacle.NOT_DECODED,
+            f"the outcome of {format_count(rows.without_outcome, 'row')} of {source} is none of acknowledged, "
+            "failed and unknown. Write a query that converts it",
+        )
+    if rows.without_id:
+        text = f"the id of {format_count(rows.without_id, 'row')} of {source} is null or empty"
+        if rows.first_line_without_id is not None:
+            text += f", first in line {rows.first_line_without_id:,}"
+        yield DeliveryObstacle.NOT_DECODED, text
+    if rows.in_other_case:
+        yield (
+            DeliveryObstacle.NO_MATCH,
+            f"the topic of {format_count(rows.in_other_case, 'row')} of {source} differs from {output} only in its "
+            "letter case. Correct these rows, or leave them out with a query",
+        )
+    if is_new and not rows.all and match.count("other_records"):
+        yield (
+            DeliveryObstacle.NO_MATCH,
+            f"{source} has no rows, although {output} has records. Check that it is the right source, and that "
+            "it keeps each row until an audit has seen it",
+        )
+    if rows.all == rows.of_other_topics > 0:
+        text = f"{source} has no row of {output}: its column for the topic names only other topics"
+        yield DeliveryObstacle.NO_MATCH, text
+    if _has_shared_ids(match):
+        yield (
+            DeliveryObstacle.AMBIGUOUS,
+            "many ids have several acknowledged rows, so a repeat proves nothing, and a loss can stay hidden. "
+            "Set by to a unique event id",
+        )
 
 
 def _has_shared_ids(match: SendMatch) -> bool:

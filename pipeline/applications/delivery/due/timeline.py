@@ -360,7 +360,9 @@ class Timeline:
         later = self._logs.find_offsets_after(self._inputs, self._cut_ms - 1)
         # A record that is far newer than the first output is not its input, which may have been deleted.
         far = self._logs.find_offsets_after(self._inputs, self._cut_ms + self._entry.max_delay)
-        starts = {key: offset + (far.get(key) != offset) for key, offset in later.items()}
+        starts = {
+            key: offset if far.get(key) == offset else offset + 1 for key, offset in later.items()
+        }
         rows = self._read_progress(starts, moments)
         reached_ms = max((row.passed_start_ms or 0 for row in rows.values()), default=0)
         return moments._replace(cut_ms=max(moments.cut_ms, reached_ms - 1))

@@ -84,7 +84,7 @@ def _request_token(request: TokenRequest) -> _Token:
                 request.endpoint,
                 data={parameter: value for parameter, value in form.items() if value},
                 headers={"Accept": "application/json"},
-                auth=request.credentials,  # type: ignore[arg-type]  # bytes keep UTF-8
+                auth=request.credentials,  # type: ignore[arg-type]  # requests would send text as Latin-1
                 timeout=_TIMEOUT_S,
                 allow_redirects=False,
             )
