@@ -78,6 +78,14 @@ class MissingCause(StrEnum):
         return "removed" if self.is_removal else "lost"
 
 
+FOLLOWED_CAUSES = (
+    MissingCause.BEYOND_REMOVED,
+    MissingCause.MAYBE_OUTPUT_REMOVED,
+    MissingCause.MAYBE_DUPLICATE,
+)
+"""The candidates of such a loss store a cause, and later runs keep each of them until it has its output."""
+
+
 class InputCount(StrEnum):
     """Each readable input record that a run covers is in exactly one of these."""
 

@@ -11,7 +11,7 @@ from pyspark.sql import functions as F
 from pipeline.applications.delivery.judgement import PipelineJudgement
 from pipeline.applications.delivery.overlay import Zone, overlay
 from pipeline.applications.delivery.results import ranges
-from pipeline.applications.delivery.results.stand_ins import RANGE, describe_shortfall
+from pipeline.applications.delivery.results.stand_ins import RANGE, describe_shortfall, label
 from pipeline.applications.records.fates import FaultCandidate, InputFate, RecordFault
 from pipeline.silver.run import ActiveRun
 from pipeline.spark.unions import unite
@@ -19,6 +19,7 @@ from pipeline.storage.tables.kept_rows import keep_records
 from schemas.delivery import DELIVERY_RANGE, MissingCause
 
 _IS_BEYOND_REMOVED = f"cause <=> '{MissingCause.BEYOND_REMOVED}'"
+_IS_OF_UNPROVEN_LOSS = f"cause != '{MissingCause.BEYOND_REMOVED}'"
 _SIZE = "last_offset - first_offset + 1"
 
 
@@ -34,16 +35,17 @@ def carry_losses(
     # Release 1.3 stored no cause.
     cause = F.coalesce("cause", F.lit(MissingCause.NEVER_ARRIVED.value)).alias("cause")
     losses = stored.where(is_lost & ~F.expr(_IS_BEYOND_REMOVED))
-    candidates = stored.where(
-        (F.col("effect") == FaultCandidate.LOST.value) & F.expr(_IS_BEYOND_REMOVED)
-    )
+    candidates = stored.where(F.col("effect") == FaultCandidate.LOST.value)
     layers: dict[str, DataFrame | Zone] = {
         "lost": losses.select(*RANGE, F.struct(cause, "is_exact").alias("note")),
-        "candidate": candidates.select(RANGE),
+        "candidate": candidates.where(_IS_BEYOND_REMOVED).select(RANGE),
+        "unproven_candidate": candidates.where(_IS_OF_UNPROVEN_LOSS).select(RANGE),
         "repaired": result.where(F.col("fate") == InputFate.REPAIRED.value).select(RANGE),
         "carried": {key: range(judgement.find_firm_start(key)) for key in windows.earlier.inputs},
     }
-    pieces = keep_records(overlay(run.spark, layers).where("lost OR candidate"))
+    pieces = keep_records(
+        overlay(run.spark, layers).where("lost OR candidate OR unproven_candidate")
+    )
     is_left = "carried AND NOT repaired"
     parts = [
         pieces.where(f"lost AND {is_left}").select(
@@ -54,7 +56,14 @@ def carry_losses(
             F.expr("int(NULL) AS topic_generation"),
             "lost_note.*",
             *RANGE,
-        )
+        ),
+        label(
+            windows.entry,
+            pieces.where(f"unproven_candidate AND {is_left}"),
+            FaultCandidate.LOST,
+            MissingCause.MAYBE_OUTPUT_REMOVED,
+            is_exact=False,
+        ),
     ]
     # Each candidate that has arrived, or is decided anew, may have been one of the lost records.
     stand_ins = stored.where(is_lost & F.expr(_IS_BEYOND_REMOVED)).selectExpr(f"{_SIZE} AS size")

@@ -55,7 +55,9 @@ def list_all_removed(
         {log.key: _count_holes(judgement, log) for log in windows.outputs},
         windows.earlier,
         copied_ms=windows.logs.copied_ms,
-        date_first_records=windows.timeline.date_first_records,
+        date_first_records=partial(
+            windows.timeline.date_first_records, trusts_client=trusts_client
+        ),
         date_holes=partial(
             date_holes, windows.logs, written_ms=written_ms, delay_ms=windows.entry.max_delay
         ),

@@ -77,7 +77,7 @@ from pipeline.replay.log_coverage import ALWAYS
 from pipeline.settings.applications import DeclaredApplication, is_continued_by
 from pipeline.settings.config import Config
 from pipeline.silver.facts import Facts
-from schemas.delivery import MissingCause
+from schemas.delivery import FOLLOWED_CAUSES
 from schemas.gold import Effect
 
 CODE = "delivery"
@@ -388,7 +388,7 @@ def _has_ranges(
         (
             row
             for row in list_ranges(facts)
-            if row.effect in effects or row.cause == MissingCause.BEYOND_REMOVED
+            if row.effect in effects or row.cause in FOLLOWED_CAUSES
         ),
         attrgetter("group_id", "output", "topic", "partition"),
     )

@@ -178,10 +178,10 @@ class SendCheck:
         if last_arrived_ms > self._logs.copied_ms + self.entry.max_delay:
             # The next run cannot tell by the time of a send whether this one has seen it.
             return None
-        if not all(map(self._logs.is_whole, match.records.logs)):
-            return None
+        partly_read = (log for log in match.records.logs if not self._logs.is_whole(log))
         return (
-            match.count("other_records")
+            sum(log.end - log.readable_start for log in partly_read)
+            + match.count("other_records")
             + match.count("unacknowledged")
             + sum(log.end - log.stable_end for log in match.records.logs)
             + sum(own.offset_count for own in moments.removed if own.until_ms > moments.due_ms)

@@ -204,9 +204,33 @@ def test_a_pipeline_that_has_decided_nothing_does_not_pass(nights):
     assert describe_loss(nights[1], "short") == (1, [1])
 
 
+def write_with_event_times(relay):
+    """The cleaner removes an output that is newer than the timestamp of the record at its checkpoint."""
+    broker = relay.broker
+    for event_id in "abcdef":
+        relay.receive(event_id)
+        broker.now_ms -= 900 * MAX_DELAY_MS
+        relay.write(event_id)
+        broker.now_ms += 900 * MAX_DELAY_MS
+        relay.commit()
+        broker.now_ms += 3 * MAX_DELAY_MS
+    relay.clean(relay.output, 2)
+    broker.cleaner_offsets[relay.output] = 4
+    return relay
+
+
 @pytest.fixture(scope="module")
 def compacted_nights(spark, tmp_path_factory):
     broker, root = Broker(random.Random(0)), tmp_path_factory.mktemp("compacted")
+    event_times = write_with_event_times(Relay(broker, "event_times"))
+    wrong_repair = Relay(broker, "wrong_repair").relay("abc").write(*"xy").relay("def")
+    for event_id in "mn":
+        broker.now_ms += 30 * MAX_DELAY_MS
+        wrong_repair.relay(event_id)
+    broker.now_ms += 30 * MAX_DELAY_MS
+    # The cleaner also removes the output of i. The first two of the three candidates then stand for the loss.
+    wrong_repair.relay("ghijkl", lost="hk").clean(wrong_repair.output, 3, 4, 11)
+    broker.cleaner_offsets[wrong_repair.output] = 12
     names = "stalled whole_input thinned_input excused_repeat output caught_up young twins"
     relays = [Relay(broker, name) for name in names.split()]
     stalled, whole, thinned, excused, output, caught_up, young, twins = relays
@@ -220,12 +244,24 @@ def compacted_nights(spark, tmp_path_factory):
     broker.now_ms += 30 * MAX_DELAY_MS
     young.relay("ghi", lost="h").clean(young.output, 1)
     twins.receive(*"aab").write(*"ab").commit()
-    first = Night(spark, root, relays)
+    first = Night(spark, root, [*relays, event_times, wrong_repair])
 
     caught_up.write(*"cde").commit().expire(caught_up.input).clean(caught_up.output).relay("f")
     young.clean(young.output, 2, 3)
+    wrong_repair.write(*"hi")
     broker.now_ms += 3 * MAX_DELAY_MS
-    return first, Night(spark, root, [whole, thinned, caught_up, young])
+    return first, Night(spark, root, [whole, thinned, caught_up, young, wrong_repair])
+
+
+def test_the_timestamps_of_a_compacted_output_prove_no_loss(compacted_nights):
+    findings = compacted_nights[0].all_findings["event_times"]
+    assert [finding["certainty"] for finding in findings] == ["consistent_with"]
+
+
+def test_an_unproven_loss_stays_open_while_a_candidate_lacks_its_output(compacted_nights):
+    first, second = (night.findings["wrong_repair"]["lost"] for night in compacted_nights)
+    assert (first["certainty"], len(first["records"])) == ("consistent_with", 3)
+    assert second["status"] == "open"
 
 
 def test_records_wait_in_the_compacted_part_of_an_input_too(compacted_nights):

@@ -208,15 +208,26 @@ class Timeline:
         """Returns a time before which all records that an output has lost were written."""
         if not log.start:
             return None
-        first = self._first_writes.get(log.replica_id)
-        return self._earlier.date_cut(log, self._logs.copied_ms, first.time_ms if first else None)
+        first_ms = self.date_first_records([log]).get(log.replica_id)
+        return self._earlier.date_cut(log, self._logs.copied_ms, first_ms)
 
-    def date_first_records(self, logs: Sequence[Log]) -> dict[int, int]:
-        """Returns by replica id when the record at the start of some outputs was written, where that is known."""
+    def date_first_records(
+        self, logs: Sequence[Log], *, trusts_client: bool = False
+    ) -> dict[int, int]:
+        """Returns by replica id when the record at the start of some outputs was written, where that is known.
+
+        The pipeline's timestamps may be old times of its events. After retention, the first record that has arrived
+        confirms them. The cleaner also leaves older records, so only `trusts_client` lets them date its checkpoint.
+        """
         writes = self._first_writes
         if not set(logs) <= set(self._outputs):
             writes = self._find_first_writes(logs)
-        return {replica_id: first.time_ms for replica_id, first in writes.items()}
+        return {
+            log.replica_id: first.time_ms
+            for log in logs
+            if (first := writes.get(log.replica_id))
+            and (first.is_broker_time or trusts_client or log.start == log.readable_start)
+        }
 
     def _find_first_writes(self, logs: Sequence[Log]) -> dict[int, FirstWrite]:
         writes = self._logs.find_first_writes(logs).values()

@@ -12,7 +12,7 @@ from pipeline.applications.delivery.results import ranges
 from pipeline.applications.records.fates import CANDIDATES, FaultCandidate, RecordFault
 from pipeline.model.keys import Partition
 from pipeline.settings.applications import DeclaredApplication
-from schemas.delivery import MissingCause
+from schemas.delivery import FOLLOWED_CAUSES, MissingCause
 
 RANGE = ["topic", "partition", "first_offset", "last_offset"]
 
@@ -53,8 +53,7 @@ def describe_shortfall(
     )
     if further_candidates is not None:
         candidates = candidates.union(further_candidates.select(RANGE))
-    # `carry_losses` follows the repairs of the candidates that have a cause.
-    of_candidates = cause if is_proven else None
+    of_candidates = cause if cause in FOLLOWED_CAUSES else None
     return stand_ins.union(
         label(entry, candidates, CANDIDATES[fault], of_candidates, is_exact=False)
     )
