@@ -17,8 +17,8 @@ from jobs.failures import find_root_cause
 from jobs.messages import print_message
 from pipeline.answers.answer_text import print_answer
 from pipeline.answers.copy_tables import open_copies
-from pipeline.applications.detectors.delivery import CODE, STALLED
-from pipeline.applications.records.identity import format_row
+from pipeline.applications.by_id.delivery import CODE, STALLED
+from pipeline.applications.by_id.read.payloads.identity import format_row
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.errors import AuditError, UsageError
 from pipeline.model.finding import MIN_ID_LENGTH, PROVEN, Finding, match_id

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from pyspark.sql import SparkSession
 
-from pipeline.applications.delivery.due.selection import check_conditions
+from pipeline.applications.by_id.match.due.selection import check_conditions
 from pipeline.bronze.ingest.shares import count_cores
 from pipeline.model.version import VERSION
 from pipeline.run.finish import finish_run, stop_early

@@ -17,7 +17,9 @@ from tests.support.shared_spark import get_spark
 from tests.support.slowest_modules import print_slowest_modules
 
 pytest_plugins = ["kafka_transaction_audit.pytest_plugin"]
-pytest.register_assert_rewrite("tests.lab.lab", "tests.applications.delivery.connector_checks")
+pytest.register_assert_rewrite(
+    "tests.lab.lab", "tests.applications.by_id.pipelines.connector_checks"
+)
 os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
 # A busy machine must not fail a test.

@@ -6,7 +6,7 @@ import re
 from itertools import takewhile
 
 from jobs import explain
-from pipeline.applications.consumers.classes import MOVED
+from pipeline.applications.by_position.consumers.classes import MOVED
 from pipeline.detect.common.detector import FindingClass
 from pipeline.detect.fencing_storm import ID_REUSE_RACE
 from pipeline.detect.served_offset import POSSIBLY_USED

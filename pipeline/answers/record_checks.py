@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from pipeline.answers.answer import Fact, Part, SubjectAnswer, Uncompared, Word
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.applications.detectors.declared_application import COUNTED
+from pipeline.applications.by_count.declared_application import COUNTED
 from pipeline.model.advice import ANY_CLUSTER, Step
 from pipeline.model.installation import get_launcher
 from pipeline.model.manual import cite_page

@@ -20,7 +20,8 @@ transaction is also normal, as under transaction.version 2.
 Refuted by: Logs of the application that show one restart after another, and never two instances at once.
 """
 
-# Tests: `tests/detect/test_health_rules.py`, `tests/applications/test_shared_prefix.py`, `tests/detect/test_plants.py`.
+# Tests: `tests/detect/test_health_rules.py`, `tests/applications/by_count/test_shared_prefix.py`,
+# `tests/detect/test_plants.py`.
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ from great_expectations.data_context.types.base import (
 )
 from great_expectations.expectations import Expectation, ExpectColumnMaxToBeBetween
 
-from pipeline.applications.records.suite import (
+from pipeline.applications.by_id.record_rules.suite import (
     Example,
     NumberExpectation,
     build_suite,

@@ -8,8 +8,8 @@ from itertools import pairwise
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pipeline.applications.declared.candidates import label_candidates
-from pipeline.applications.detectors import delivery
+from pipeline.applications.by_id import delivery
+from pipeline.applications.by_id.report.candidates import label_candidates
 from pipeline.gold.proofs.batches import ProducerRange
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.model.advice import Advice

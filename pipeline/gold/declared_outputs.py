@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from pipeline.applications.detectors import delivery
+from pipeline.applications.by_id import delivery
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
 from pipeline.settings.applications import read_stored_application

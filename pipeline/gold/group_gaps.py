@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pipeline.applications.assessment import Assessment, assess_applications
-from pipeline.applications.counting.accounts import UNDECLARED
-from pipeline.applications.counting.profiles import read_profiles
-from pipeline.applications.detectors import application_offsets
+from pipeline.applications.by_count import application_offsets
+from pipeline.applications.by_count.assessment import Assessment, assess_applications
+from pipeline.applications.by_count.counting.accounts import UNDECLARED
+from pipeline.applications.by_count.counting.profiles import read_profiles
 from pipeline.model.summary import GroupGaps
 from pipeline.model.text import sanitise
 from pipeline.silver.facts import Facts

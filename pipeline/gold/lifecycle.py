@@ -25,9 +25,9 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import NamedTuple
 
-from pipeline.applications.classes import OVERTAKEN
-from pipeline.applications.detectors import delivery
-from pipeline.applications.detectors.declared_application import EXTRA_OUTPUT, MISSING_OUTPUT
+from pipeline.applications.by_count.classes import OVERTAKEN
+from pipeline.applications.by_count.declared_application import EXTRA_OUTPUT, MISSING_OUTPUT
+from pipeline.applications.by_id import delivery
 from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.detect import hanging_transaction, lso_pinned
 from pipeline.detect.common.detector import Lifetime, Need, Repair

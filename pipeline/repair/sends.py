@@ -1,6 +1,6 @@
 """Finds the rows of a producer's missing sends again. No run stores an id, so it reads the source and the topics.
 
-Tests: `tests/applications/sends/test_send_cases.py`.
+Tests: `tests/applications/by_id/sends/test_send_cases.py`.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F
 
-from pipeline.applications.declared.send_findings import SendInstance
-from pipeline.applications.delivery.lake.tables import explain_failure
-from pipeline.applications.delivery.obstacles import NotComparable
-from pipeline.applications.detectors.delivery import LOST, STALLED
-from pipeline.applications.records.events import choose_decoder
-from pipeline.applications.records.formats import Decoder, load_decoder
-from pipeline.applications.records.identity import Identities
-from pipeline.applications.sends.files import LINE, read_other_columns
-from pipeline.applications.sends.hashing import list_id_columns
-from pipeline.applications.sends.matching import ID, IS_ACKNOWLEDGED
-from pipeline.applications.sends.sources import LOCATOR, hash_sends, open_sends
+from pipeline.applications.by_id.delivery import LOST, STALLED
+from pipeline.applications.by_id.match.sends.matching import ID, IS_ACKNOWLEDGED
+from pipeline.applications.by_id.obstacles import NotComparable
+from pipeline.applications.by_id.read.payloads.formats import Decoder, load_decoder
+from pipeline.applications.by_id.read.payloads.identity import Identities
+from pipeline.applications.by_id.read.sends.files import LINE, read_other_columns
+from pipeline.applications.by_id.read.sends.hashing import list_id_columns
+from pipeline.applications.by_id.read.sends.sources import LOCATOR, hash_sends, open_sends
+from pipeline.applications.by_id.read.tables.tables import explain_failure
+from pipeline.applications.by_id.read.topics.events import choose_decoder
+from pipeline.applications.by_id.report.send_findings import SendInstance
 from pipeline.bronze.ingest.shares import pack_shares, unpack_shares
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.errors import AuditError, UsageError

@@ -6,7 +6,7 @@ the detector `consumer_history` decides that. The state grows with groups and pa
 The cleaner keeps the last commit and the last assignment. So compaction can hide an incident or make it look shorter,
 but a partition that looks unmoved since some time has not moved. After any other gap, everything is forgotten.
 
-Tests: `tests/replay/test_group_removals.py`, `tests/applications/test_consumer_history.py`.
+Tests: `tests/replay/test_group_removals.py`, `tests/applications/by_position/test_consumer_history.py`.
 """
 
 from __future__ import annotations

@@ -12,9 +12,9 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import Any
 
-from pipeline.applications.classes import REPEATED_OUTPUT, WITHOUT_PLUS_ONE
-from pipeline.applications.detectors import delivery
-from pipeline.applications.detectors.declared_application import EXTRA_OUTPUT
+from pipeline.applications.by_count.classes import REPEATED_OUTPUT, WITHOUT_PLUS_ONE
+from pipeline.applications.by_count.declared_application import EXTRA_OUTPUT
+from pipeline.applications.by_id import delivery
 from pipeline.detect import hanging_transaction
 from pipeline.detect.committed_offset import REGRESSED
 from pipeline.detect.markers.classes import MISSING, TORN

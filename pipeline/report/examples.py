@@ -6,8 +6,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pipeline.applications.classes import WITHOUT_PLUS_ONE
-from pipeline.applications.detectors import delivery, streams_state
+from pipeline.applications.by_count.classes import WITHOUT_PLUS_ONE
+from pipeline.applications.by_id import delivery
+from pipeline.applications.streams import streams_state
 from pipeline.detect.markers.classes import FIRST_ENDED
 from pipeline.gold.registry.detectors import get_detector, get_offset_topic
 from pipeline.model.finding import INFO, PROVEN, Evidence, Finding, format_certainty

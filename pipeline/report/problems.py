@@ -11,7 +11,8 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, 
 from enum import Enum, auto
 from typing import NamedTuple
 
-from pipeline.applications.detectors import declared_application, delivery
+from pipeline.applications.by_count import declared_application
+from pipeline.applications.by_id import delivery
 from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.gate.policy import is_failing
 from pipeline.gold.affected_ranges import load_ranges

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from pipeline.applications.classes import WITHOUT_PLUS_ONE
-from pipeline.applications.detectors import delivery, streams_state
+from pipeline.applications.by_count.classes import WITHOUT_PLUS_ONE
+from pipeline.applications.by_id import delivery
+from pipeline.applications.streams import streams_state
 from pipeline.detect.markers.classes import VANISHED
 from pipeline.gold.registry.detectors import get_detector
 from pipeline.model.affected_range import AffectedRange, join_ranges

@@ -8,12 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from enum import IntEnum, auto
 
-from pipeline.applications.detectors import (
-    application_offsets,
-    declared_application,
-    delivery,
-    streams_state,
-)
+from pipeline.applications.by_count import application_offsets, declared_application
+from pipeline.applications.by_id import delivery
+from pipeline.applications.streams import streams_state
 from pipeline.bronze.coverage.nights.night import FullRead
 from pipeline.detect.replicas.classes import TRUNCATED_LOG
 from pipeline.detect.slow_transaction import TIMED_OUT

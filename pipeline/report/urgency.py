@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import IntEnum, auto
 
-from pipeline.applications.consumers.classes import STUCK_GROUP, STUCK_PARTITION
-from pipeline.applications.detectors import delivery
+from pipeline.applications.by_id import delivery
+from pipeline.applications.by_position.consumers.classes import STUCK_GROUP, STUCK_PARTITION
 from pipeline.detect import committed_offset, hanging_transaction, lso_pinned
 from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.coordinator_state import PREPARE_WITH_ALL_MARKERS

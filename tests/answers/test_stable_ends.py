@@ -8,7 +8,7 @@ from pipeline.answers.errors.client_errors import find_errors, render_page
 from pipeline.answers.errors.symptoms import SYMPTOMS
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
-from pipeline.applications.spark_jobs.spark_advice import (
+from pipeline.applications.by_position.spark_jobs.spark_advice import (
     AFTER_BLOCKED_BATCH,
     AFTER_LOWER_END,
     AFTER_STABLE_END,

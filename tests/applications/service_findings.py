@@ -3,9 +3,9 @@
 from dataclasses import replace
 from typing import NamedTuple
 
-from pipeline.applications.counting.profiles import Profile, read_profiles
-from pipeline.applications.detectors import application_offsets, declared_application
-from pipeline.applications.detectors.declared_application import CountObstacle, list_obstacles
+from pipeline.applications.by_count import application_offsets, declared_application
+from pipeline.applications.by_count.counting.profiles import Profile, read_profiles
+from pipeline.applications.by_count.declared_application import CountObstacle, list_obstacles
 from pipeline.bronze.coverage.doubts import Doubt
 from pipeline.gate.policy import is_failing
 from pipeline.gold.finding_ids import compute_finding_id

@@ -8,13 +8,13 @@ from dataclasses import replace
 
 import pytest
 
-from pipeline.applications.detectors import consumer_history
+from pipeline.applications.by_position import consumer_history
 from pipeline.gold.findings import run_detector
 from pipeline.model.assumptions import Assumption
 from pipeline.settings.config import Config
 from pipeline.silver.facts import EarlierEnd
-from tests.applications import test_faulty_services as services
-from tests.applications.plain_consumers import (
+from tests.applications.by_count import test_faulty_services as services
+from tests.applications.by_position.plain_consumers import (
     partition_filled_before_it_was_assigned,
     write_consumers,
 )

@@ -10,7 +10,7 @@ from jobs import cli
 from pipeline import audit
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.questions import answer
-from pipeline.applications.declared.count_proofs import Behaviour
+from pipeline.applications.by_count.declared.count_proofs import Behaviour
 from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.detect.slow_transaction import FIND_STOP
 from pipeline.settings.config import Config

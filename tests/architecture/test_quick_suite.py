@@ -26,12 +26,12 @@ COMMANDS = {
 """A module that tests each command."""
 DETECTOR_CODES = {
     **dict.fromkeys(QUICK_PLANTS, "detect.test_plants"),
-    "application_offsets": "applications.test_faulty_services",
-    "declared_application": "applications.test_faulty_services",
-    "delivery": "applications.delivery.test_delivery_cases",
-    "consumer_history": "applications.test_consumer_history",
+    "application_offsets": "applications.by_count.test_faulty_services",
+    "declared_application": "applications.by_count.test_faulty_services",
+    "delivery": "applications.by_id.pipelines.test_delivery_cases",
+    "consumer_history": "applications.by_position.test_consumer_history",
     "served_offset": "fetch.test_served_offsets",
-    "spark_checkpoint": "applications.test_spark_jobs",
+    "spark_checkpoint": "applications.by_position.test_spark_jobs",
     "streams_state": "applications.streams.test_streams_state",
 }
 """A module in which each detector has to find a fault."""
@@ -40,7 +40,7 @@ MAIN_PROMISES = (
     "broker.test_advice",
     "broker.test_lost_commit",
     "nights.test_three_nights",
-    "applications.delivery.test_delivery_property",
+    "applications.by_id.pipelines.test_delivery_property",
     "detect.test_recordings",
     "defects.test_recorded_defects",
     "storage.test_released_output",

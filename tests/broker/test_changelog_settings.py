@@ -4,7 +4,7 @@ import uuid
 
 import pytest
 
-from pipeline.applications.detectors import streams_state
+from pipeline.applications.streams import streams_state
 from pipeline.gold.findings import run_detector
 from pipeline.model.assumptions import Assumption
 from tests.broker.conftest import VERSION_PARAMS, run_lab

@@ -6,7 +6,7 @@ import pytest
 
 import kafka_transaction_audit as kta
 from pipeline.model.installation import ROOT
-from tests.applications.delivery.connector_checks import ConnectorChecks, Night
+from tests.applications.by_id.pipelines.connector_checks import ConnectorChecks, Night
 from tests.e2e import oldest_spark
 from tests.e2e.processes import run_command
 from tests.lab.artifacts import find_cache

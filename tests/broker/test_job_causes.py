@@ -9,7 +9,10 @@ import pytest
 import kafka_transaction_audit as kta
 from pipeline.answers import questions
 from pipeline.answers.copy_tables import open_copies
-from pipeline.applications.declared.aborted_losses import COMMIT_BEFORE_BATCH_ENDS, RAISE_TIMEOUT
+from pipeline.applications.by_id.causes.aborted_losses import (
+    COMMIT_BEFORE_BATCH_ENDS,
+    RAISE_TIMEOUT,
+)
 from pipeline.storage.tables.run_tables import RunTables
 from tests.broker.conftest import VERSIONS
 from tests.lab.clients import consume_records, start_producer

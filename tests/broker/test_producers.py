@@ -10,7 +10,7 @@ import kafka_transaction_audit as kta
 from pipeline.model.installation import ROOT
 from pipeline.model.verdict import Verdict
 from pipeline.spark import session
-from tests.applications.sends.recorded_producers import (
+from tests.applications.by_id.sends.recorded_producers import (
     check_damage,
     declare_producer,
     read_answer,

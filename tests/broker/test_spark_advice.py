@@ -17,10 +17,10 @@ from pipeline.answers.errors.client_errors import find_errors
 from pipeline.answers.errors.symptoms import SYMPTOMS
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
-from pipeline.applications.declared.aborted_advice import UNDO_ABORTED, repair_aborted
-from pipeline.applications.declared.delivery_advice import advise
-from pipeline.applications.detectors.spark_checkpoint import BEYOND_END, OVERTAKEN, RECREATED
-from pipeline.applications.spark_jobs import spark_advice as advice
+from pipeline.applications.by_id.report.aborted_advice import UNDO_ABORTED, repair_aborted
+from pipeline.applications.by_id.report.delivery_advice import advise
+from pipeline.applications.by_position.spark_checkpoint import BEYOND_END, OVERTAKEN, RECREATED
+from pipeline.applications.by_position.spark_jobs import spark_advice as advice
 from pipeline.model.installation import ROOT
 from pipeline.model.summary import parse_summary
 from pipeline.settings.config import Config

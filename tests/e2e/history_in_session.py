@@ -7,12 +7,12 @@ import sys
 from pathlib import Path
 from unittest.mock import patch
 
-from kafka_transaction_audit.pipeline.applications.delivery.lake import delta_log
-from kafka_transaction_audit.pipeline.applications.delivery.lake.table_history import (
+from kafka_transaction_audit.pipeline.applications.by_id.read.tables import delta_log
+from kafka_transaction_audit.pipeline.applications.by_id.read.tables.table_history import (
     TableHistory,
     read_history,
 )
-from kafka_transaction_audit.pipeline.applications.delivery.lake.tables import open_table
+from kafka_transaction_audit.pipeline.applications.by_id.read.tables.tables import open_table
 from kafka_transaction_audit.pipeline.settings.applications import TableOutput
 from kafka_transaction_audit.pipeline.spark import session
 

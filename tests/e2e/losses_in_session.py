@@ -13,13 +13,13 @@ import pytest
 from pyspark import cloudpickle
 
 from jobs import cli
-from pipeline.applications.delivery.results import ranges
+from pipeline.applications.by_id.account import ranges
 from pipeline.mirror.stored_runs import open_stored_run
 from pipeline.spark import session
 from pipeline.storage import workers
 from pipeline.storage.tables.cluster_failures import RowsChanged
 from pipeline.storage.tables.kept_rows import keep_records, watch_records
-from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
+from tests.applications.by_id.pipelines.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
 from tests.applications.simulated import Broker
 from tests.e2e.executors import kill_executor
 from tests.e2e.processes import QUICK_JVM, format_settings

@@ -21,7 +21,7 @@ from pipeline.storage import store
 from pipeline.storage.failures import FailureCause
 from pipeline.storage.nodes import INPUT_REFUSED, INPUT_UNREADABLE
 from pipeline.storage.tables.job_names import DESCRIPTION
-from tests.applications.sends.simulated_producers import Sender
+from tests.applications.by_id.sends.simulated_producers import Sender
 from tests.applications.simulated import Broker
 from tests.e2e.processes import (
     QUICK_JVM,

@@ -168,7 +168,7 @@ def test_the_lowest_versions_pass_the_tests_of_the_gate(platform: Platform, tmp_
     code = f"import sys; sys.path.append({sysconfig.get_path('purelib')!r}); import pytest; sys.exit(pytest.main())"
     modules = (
         "tests/gate/test_checkpoint.py",
-        "tests/applications/records/test_events.py",
+        "tests/applications/by_id/records/test_events.py",
         "tests/gate/test_own_suites.py",
     )
     options = ("-p", "no:kafka_audit", "-m", "not full", "--basetemp", tmp_path / "temp")

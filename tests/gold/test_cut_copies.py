@@ -8,7 +8,7 @@ import pytest
 from pipeline.settings.config import Config
 from schemas.codes import OFFSETS_TOPIC
 from schemas.gold import CURRENT
-from tests.applications.plain_consumers import CASES, write_consumers
+from tests.applications.by_position.plain_consumers import CASES, write_consumers
 from tests.detect.small import OTHER, start
 from tests.property.laws.losses import Target, lose_end
 from tests.support import builders, harness

@@ -5,8 +5,8 @@ from itertools import product
 
 import pytest
 
-from pipeline.applications.classes import OVERTAKEN
-from pipeline.applications.detectors import spark_checkpoint
+from pipeline.applications.by_count.classes import OVERTAKEN
+from pipeline.applications.by_position import spark_checkpoint
 from pipeline.bronze.coverage.files.segments import Segment
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.bronze.inputs.fetch_notes import Failure, FetchNotes

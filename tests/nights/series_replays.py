@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pyarrow as pa
 
-from pipeline.applications.detectors.declared_application import list_new_results
+from pipeline.applications.by_count.declared_application import list_new_results
 from pipeline.bronze.inputs.plan import build_plan
 from pipeline.run.stages.coverage import find_coverage
 from pipeline.run.stages.ingest import ingest_input

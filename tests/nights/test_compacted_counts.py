@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.applications.assessment import assess_applications
-from pipeline.applications.detectors import declared_application
-from pipeline.applications.detectors.declared_application import CountObstacle
+from pipeline.applications.by_count import declared_application
+from pipeline.applications.by_count.assessment import assess_applications
+from pipeline.applications.by_count.declared_application import CountObstacle
 from pipeline.gold.registry.doubt_rules import apply_doubt_rules
 from pipeline.settings.config import Config
 from tests.applications.simulated import OFFSETS, STATES, Broker, Producer, Service

@@ -7,7 +7,7 @@ from unittest import mock
 import pyarrow as pa
 import pytest
 
-from pipeline.applications.ledger.inputs import InputLog, count_inputs
+from pipeline.applications.by_count.ledger.inputs import InputLog, count_inputs
 from pipeline.bronze.coverage.nights.night import NightLog
 from pipeline.bronze.inputs.fetch_notes import FetchedLog, FetchNotes
 from pipeline.bronze.inputs.group_positions import GroupPosition

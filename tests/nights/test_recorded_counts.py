@@ -6,8 +6,8 @@ from shutil import unpack_archive
 import pytest
 
 from jobs import cli
-from pipeline.applications.assessment import assess_applications
-from pipeline.applications.detectors.declared_application import list_obstacles
+from pipeline.applications.by_count.assessment import assess_applications
+from pipeline.applications.by_count.declared_application import list_obstacles
 from pipeline.settings.config import Config
 from tests.spark.audits import run_audit
 from tests.support import harness

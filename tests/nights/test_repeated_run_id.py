@@ -6,8 +6,8 @@ import pytest
 
 from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
 from schemas import gold
-from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS
-from tests.applications.delivery.simulated_tables import TableJob
+from tests.applications.by_id.pipelines.simulated_pipelines import MAX_DELAY_MS
+from tests.applications.by_id.pipelines.simulated_tables import TableJob
 from tests.applications.simulated import Broker
 from tests.spark.audits import run_audit
 

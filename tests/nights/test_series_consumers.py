@@ -6,7 +6,7 @@ from jobs import show
 from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.run.nights.last_reads import read_earlier_ends
 from pipeline.storage.tables.stored import read_completed_runs
-from tests.applications.plain_consumers import CASES, write_consumers
+from tests.applications.by_position.plain_consumers import CASES, write_consumers
 from tests.nights.test_series_audits import audit_night
 from tests.support.builders import NOW_MS
 

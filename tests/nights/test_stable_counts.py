@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 import pytest
 
-from pipeline.applications.assessment import assess_applications
-from pipeline.applications.declared.repartitioned import find_difference
-from pipeline.applications.declared.stretch_nights import KeptNights
-from pipeline.applications.detectors import declared_application
-from pipeline.applications.detectors.declared_application import CountObstacle
+from pipeline.applications.by_count import declared_application
+from pipeline.applications.by_count.assessment import assess_applications
+from pipeline.applications.by_count.declared.repartitioned import find_difference
+from pipeline.applications.by_count.declared.stretch_nights import KeptNights
+from pipeline.applications.by_count.declared_application import CountObstacle
 from pipeline.bronze.coverage.nights.night import FullRead
 from pipeline.gold.lifecycle import Memory
 from pipeline.settings.config import Config

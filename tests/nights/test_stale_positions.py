@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pipeline.applications.declared.stretch_sums import Move
-from pipeline.applications.declared.stretches import find_stale_positions
+from pipeline.applications.by_count.declared.stretch_sums import Move
+from pipeline.applications.by_count.declared.stretches import find_stale_positions
 
 SETTLED_MS = 100
 

@@ -8,7 +8,7 @@ import pytest
 import kafka_transaction_audit as kta
 from jobs import cli
 from pipeline.model.errors import UsageError
-from tests.applications.sends.simulated_producers import OUTBOX, Audit, Sender, encode
+from tests.applications.by_id.sends.simulated_producers import OUTBOX, Audit, Sender, encode
 from tests.applications.simulated import Broker, Producer
 from tests.support.builders import ABORT
 

@@ -7,7 +7,7 @@ from unittest.mock import MagicMock, Mock, patch
 
 import pytest
 
-from pipeline.applications.counting.accounts import UNDECLARED
+from pipeline.applications.by_count.counting.accounts import UNDECLARED
 from pipeline.bronze.coverage.report import summarise_coverage
 from pipeline.bronze.inputs.plan import build_plan
 from pipeline.gold.group_gaps import _find_steady_ratio

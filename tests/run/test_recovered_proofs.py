@@ -14,7 +14,8 @@ from schemas import gold
 
 def test_a_recovered_proof_has_the_rule_version_that_its_release_stored(tmp_path):
     unpack_archive(
-        Path(__file__).parents[1] / "applications/delivery" / "changes-1723cb12.tar.xz", tmp_path
+        Path(__file__).parents[1] / "applications/by_id/pipelines" / "changes-1723cb12.tar.xz",
+        tmp_path,
     )
     output = str(tmp_path / "output")
     (run,) = stored.read_completed_runs(output)

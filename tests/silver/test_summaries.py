@@ -10,8 +10,8 @@ from shutil import rmtree
 import pyarrow as pa
 import pytest
 
-from pipeline.applications.counting.profiles import PROFILES
-from pipeline.applications.ledger import topics
+from pipeline.applications.by_count.counting.profiles import PROFILES
+from pipeline.applications.by_count.ledger import topics
 from pipeline.detect.committed_offset import _NOTABLE_HISTORIES
 from pipeline.gold.group_metrics import compute_group_metrics
 from pipeline.gold.partition_figures import _PRODUCERS_WITH_ID
@@ -136,7 +136,7 @@ def output(tmp_path_factory):
 READERS = {
     "silver/totals.py": lambda select, _: select(PARTITION_TOTALS),
     "silver/ledger_logs.py": lambda select, _: select(COMMITTED_PARTITIONS),
-    "applications/counting/profiles.py": lambda select, _: select(PROFILES),
+    "applications/by_count/counting/profiles.py": lambda select, _: select(PROFILES),
     "detect/committed_offset.py": lambda select, _: select(
         _NOTABLE_HISTORIES, log_ends=[(0, "a", 0, 1)]
     ),

@@ -13,7 +13,7 @@ from jobs import cli
 from pipeline.bronze.coverage.files.lost_parts import list_gaps
 from pipeline.bronze.coverage.files.segments import Segment, Unreadable
 from pipeline.model.errors import AuditError
-from tests.applications.sends.simulated_producers import Sender, encode
+from tests.applications.by_id.sends.simulated_producers import Sender, encode
 from tests.applications.simulated import Broker, Producer
 from tests.support.builders import ABORT
 from tests.support.log_layout import segment_name

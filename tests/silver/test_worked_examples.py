@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import numpy as np
 import pyarrow as pa
 
-from pipeline.applications.ledger.inputs import InputLog, count_inputs
+from pipeline.applications.by_count.ledger.inputs import InputLog, count_inputs
 from pipeline.bronze.coverage.nights.night import Night, NightLog
 from pipeline.replay.columns import LOW
 from pipeline.replay.log_coverage import (

@@ -5,7 +5,7 @@ from unittest import mock
 import pytest
 from pyspark.errors import PySparkException
 
-from pipeline.applications.delivery.lake.tables import WrongTable, explain_failure
+from pipeline.applications.by_id.read.tables.tables import WrongTable, explain_failure
 from pipeline.model.errors import StorageError
 from pipeline.settings.locations import Location
 from pipeline.spark import tasks

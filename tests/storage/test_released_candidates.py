@@ -17,7 +17,7 @@ from pipeline.model.affected_range import RangeKind
 from pipeline.run.verdict import rejudge
 from pipeline.storage.tables.history import History
 from pipeline.storage.tables.run_tables import RunTables
-from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
+from tests.applications.by_id.pipelines.simulated_pipelines import MAX_DELAY_MS, Night, Pipeline
 from tests.applications.simulated import Broker
 
 pytestmark = pytest.mark.slow

@@ -15,7 +15,7 @@ from pyspark.sql import SparkSession
 
 from jobs import cli
 from pipeline import catalog
-from pipeline.applications.records.suite import build_suite
+from pipeline.applications.by_id.record_rules.suite import build_suite
 from pipeline.model.earlier_formats import INDEXED_COLUMNS
 from pipeline.report.figures.facts import NO_FIGURES
 from pipeline.run.verdict import rejudge

@@ -5,7 +5,7 @@ from contextvars import ContextVar
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.applications.ledger.input_summary import INPUTS
+from pipeline.applications.by_count.ledger.input_summary import INPUTS
 from pipeline.gold.registry.detectors import DETECTORS
 from pipeline.model.query import Span
 from pipeline.run.stages.applications import write_ledger

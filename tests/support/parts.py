@@ -56,7 +56,7 @@ PARTS = {
     "separate-hosts": ("e2e/test_separate_hosts.py",),
     "lost-executors": ("e2e/test_disturbed_nights.py", "e2e/test_lost_executors.py"),
     "applications": ("applications/",),
-    "deliveries": ("applications/delivery/",),
+    "deliveries": ("applications/by_id/pipelines/",),
     "company": ("applications/test_company.py",),
     "teams": ("team/",),
     "nights": ("nights/",),

@@ -32,7 +32,7 @@ GROUPS = {
         "replicas",
         "transforms",
     ),
-    "histories": ("applications", "defects", "property", "streams"),
+    "histories": ("applications", "by_count", "by_position", "defects", "property", "streams"),
 }
 """Folders whose modules also share queries with each other. One worker of pytest-xdist runs each group.
 

@@ -15,7 +15,7 @@ from pipeline.run.topic_scope import ASK_ADMINISTRATOR
 from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold
 from schemas.delivery import DELIVERY, DELIVERY_RANGE
-from tests.applications.delivery.simulated_pipelines import check_counts
+from tests.applications.by_id.pipelines.simulated_pipelines import check_counts
 from tests.lab.team import record
 from tests.lab.team.applications import ORDERS
 from tests.lab.team.record import LONG_DELAY_S, RELAYS, SHORT_DELAY_S, SINKS, STREAMS

@@ -6,13 +6,13 @@ import pytest
 
 import kafka_transaction_audit as kta
 from jobs import cli
-from pipeline.applications.delivery.due.progress import Moments, Reached, trace_answers
+from pipeline.applications.by_id.read.positions.progress import Moments, Reached, trace_answers
 from pipeline.bronze.coverage.doubts import DoubtKind, read_doubts
 from pipeline.bronze.coverage.fetches.topic_scope import NEEDS_COMMITS
 from pipeline.model.installation import ROOT
 from pipeline.storage.tables.run_tables import RunTables
 from schemas.delivery import DELIVERY, DELIVERY_RANGE, DeliveryObstacle
-from tests.applications.delivery.simulated_pipelines import check_counts
+from tests.applications.by_id.pipelines.simulated_pipelines import check_counts
 from tests.support.spark_checkpoints import write_checkpoint
 from tests.team.service import (
     DENIED_GROUP,

@@ -17,7 +17,7 @@ from pipeline.answers.consumers.offset_causes import (
 )
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.producers.transactions import format_at
-from pipeline.applications.classes import REPEATED_REWIND
+from pipeline.applications.by_count.classes import REPEATED_REWIND
 from pipeline.detect.committed_offset import REGRESSED
 from pipeline.model.advice import Step
 from pipeline.model.group_tool import GroupTool

@@ -63,11 +63,16 @@ from pipeline.answers.producers.transactions import (
     may_have_unread_marker,
 )
 from pipeline.answers.record_checks import describe_clear_group
-from pipeline.applications.classes import FORMER_INPUT
-from pipeline.applications.consumers.classes import NO_COMMIT, POSSIBLE_SKIP, SKIPPED, WAIT_CLASSES
-from pipeline.applications.consumers.skips import divide_offsets
-from pipeline.applications.consumers.waits import POLL_MS
-from pipeline.applications.detectors import spark_checkpoint
+from pipeline.applications.by_count.classes import FORMER_INPUT
+from pipeline.applications.by_position import spark_checkpoint
+from pipeline.applications.by_position.consumers.classes import (
+    NO_COMMIT,
+    POSSIBLE_SKIP,
+    SKIPPED,
+    WAIT_CLASSES,
+)
+from pipeline.applications.by_position.consumers.skips import divide_offsets
+from pipeline.applications.by_position.consumers.waits import POLL_MS
 from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.detect import committed_offset, offset_race, replica_divergence
 from pipeline.detect.served_offset import STILL_SERVED

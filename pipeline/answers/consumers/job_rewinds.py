@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from pipeline.answers.answer import Cause, Fact, Part, Word, decide, weigh
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.applications.spark_jobs.job_positions import JobPosition
-from pipeline.applications.spark_jobs.micro_batches import BatchStep
-from pipeline.applications.spark_jobs.rewinds import advise_against_repeats
+from pipeline.applications.by_position.spark_jobs.job_positions import JobPosition
+from pipeline.applications.by_position.spark_jobs.micro_batches import BatchStep
+from pipeline.applications.by_position.spark_jobs.rewinds import advise_against_repeats
 from pipeline.model.advice import Step
 from pipeline.model.query import build_row
 from pipeline.model.text import format_count, format_offsets

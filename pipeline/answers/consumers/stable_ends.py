@@ -19,7 +19,10 @@ import pyarrow.compute as pc
 
 from pipeline.answers.answer import Fact, Part, Word
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.applications.spark_jobs.spark_advice import AFTER_LOWER_END, AFTER_STABLE_END
+from pipeline.applications.by_position.spark_jobs.spark_advice import (
+    AFTER_LOWER_END,
+    AFTER_STABLE_END,
+)
 from pipeline.report.words import MAX_NAMED, Row
 from schemas import silver
 from schemas.spark_jobs import JobStatus

@@ -11,7 +11,7 @@ import yaml
 
 from pipeline.answers.answer import Cause, Status, decide
 from pipeline.answers.consumers import offset_causes
-from pipeline.applications.spark_jobs import spark_advice
+from pipeline.applications.by_position.spark_jobs import spark_advice
 from pipeline.model.advice import ACL_WARNING, READ_COMMITTED_IN_SPARK, Step
 from pipeline.model.manual import cite_page
 from pipeline.replay.known_defects import get_defect

@@ -16,7 +16,7 @@ from pipeline.answers.consumers.group_history import find_log_start
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.paste.events import LogEvent, Paste
 from pipeline.answers.texts.labelled_names import GROUP, find_names
-from pipeline.applications.consumers.skips import divide_offsets
+from pipeline.applications.by_position.consumers.skips import divide_offsets
 from pipeline.model.advice import Step
 from pipeline.model.text import format_count
 from schemas import silver

@@ -16,8 +16,8 @@ from pipeline.answers.consumers.stable_ends import (
 )
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.paste.events import Paste
-from pipeline.applications.consumers.skips import divide_offsets
-from pipeline.applications.spark_jobs.spark_advice import (
+from pipeline.applications.by_position.consumers.skips import divide_offsets
+from pipeline.applications.by_position.spark_jobs.spark_advice import (
     AFTER_BLOCKED_BATCH,
     AFTER_LOWER_END,
     AFTER_REMOVAL,

@@ -21,7 +21,7 @@ from functools import cache
 from operator import attrgetter
 from typing import NamedTuple
 
-from pipeline.applications.detectors.delivery import REMOVED
+from pipeline.applications.by_id.delivery import REMOVED
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect.common.declarations import list_declared_outputs
 from pipeline.detect.common.detector import Lifetime, Repair

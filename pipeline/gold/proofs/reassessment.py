@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from pipeline.applications.classes import (
+from pipeline.applications.by_count.classes import (
     OVERTAKEN,
     REPEATED_REWIND,
     SKIPPED_AFTER_ABORT,
     SKIPPED_DELETED_INPUT,
 )
-from pipeline.applications.consumers.classes import SKIPPED
-from pipeline.applications.detectors import delivery
-from pipeline.applications.detectors.declared_application import MISSING_OUTPUT
-from pipeline.applications.detectors.spark_checkpoint import BEYOND_END
-from pipeline.applications.detectors.streams_state import CHANGELOG_TRIMMED
+from pipeline.applications.by_count.declared_application import MISSING_OUTPUT
+from pipeline.applications.by_id import delivery
+from pipeline.applications.by_position.consumers.classes import SKIPPED
+from pipeline.applications.by_position.spark_checkpoint import BEYOND_END
+from pipeline.applications.streams.streams_state import CHANGELOG_TRIMMED
 from pipeline.detect.common.declarations import assume_position
 from pipeline.detect.markers.classes import TORN
 from pipeline.gold.certainty.decision import decide_stored

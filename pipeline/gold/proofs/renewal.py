@@ -7,8 +7,8 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from operator import attrgetter
 
-from pipeline.applications.classes import OVERTAKEN
-from pipeline.applications.inferred.overtaken_input import format_overtaken
+from pipeline.applications.by_count.classes import OVERTAKEN
+from pipeline.applications.by_count.inferred.overtaken_input import format_overtaken
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.detect import mixed_epochs
 from pipeline.detect.common.detector import DoubtRule, Lifetime, Repair

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from pipeline.applications.counting.profiles import read_profiles
-from pipeline.applications.detectors import declared_application, delivery
+from pipeline.applications.by_count import declared_application
+from pipeline.applications.by_count.counting.profiles import read_profiles
+from pipeline.applications.by_id import delivery
 from pipeline.bronze.coverage.fetches.fetched_copies import is_fetched
 from pipeline.detect import served_offset, visibility
 from pipeline.detect.common.detector import Lifetime, Repair

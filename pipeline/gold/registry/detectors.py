@@ -5,14 +5,10 @@ To add a detector, import its module here and put it into `_OF_AUDITS`. `pipelin
 
 import sys
 
-from pipeline.applications.detectors import (
-    application_offsets,
-    consumer_history,
-    declared_application,
-    delivery,
-    spark_checkpoint,
-    streams_state,
-)
+from pipeline.applications.by_count import application_offsets, declared_application
+from pipeline.applications.by_id import delivery
+from pipeline.applications.by_position import consumer_history, spark_checkpoint
+from pipeline.applications.streams import streams_state
 from pipeline.detect import (
     committed_offset,
     content_duplicate,

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from pipeline.applications.classes import SKIPPED_DELETED_INPUT
+from pipeline.applications.by_count.classes import SKIPPED_DELETED_INPUT
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt
 from pipeline.detect.common.detector import DoubtRule
 from pipeline.gold.certainty.advice import advise_settling

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pipeline.applications.consumers.classes import POSSIBLE_SKIP
+from pipeline.applications.by_position.consumers.classes import POSSIBLE_SKIP
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
 from pipeline.bronze.inputs.inventory import TEXT
 from pipeline.detect.common.declarations import must_read

@@ -11,7 +11,7 @@ from typing import NamedTuple
 import numpy as np
 import pyarrow as pa
 
-from pipeline.applications.records.events import Uncommitted
+from pipeline.applications.by_id.read.topics.events import Uncommitted
 from pipeline.bronze.ingest.read_file import scan_part
 from pipeline.mirror.records.hashing import RecordHasher, add_timestamps
 from pipeline.mirror.records.logs import HashedLog, MirrorLog, Outcome, UnreadableLog

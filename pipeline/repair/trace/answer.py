@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from pipeline.answers.answer import Fact, SubjectAnswer, Word
 from pipeline.answers.questions import advise_on_finding
-from pipeline.applications.detectors.delivery import LOST
+from pipeline.applications.by_id.delivery import LOST
 from pipeline.model.finding import Finding
 from pipeline.model.text import sanitise
 from pipeline.repair.trace.pipelines import judge_pipeline

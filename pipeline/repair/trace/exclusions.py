@@ -7,8 +7,8 @@ from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
 from pyspark.sql import SparkSession
 
-from pipeline.applications.delivery.lake.tables import name_cause
-from pipeline.applications.records.kafka_source import make_source
+from pipeline.applications.by_id.read.tables.tables import name_cause
+from pipeline.applications.by_id.read.topics.kafka_source import make_source
 from pipeline.repair.trace.logs import FoundRecord, select_committed
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.spark_compat import silence_query_log

@@ -10,10 +10,10 @@ import numpy as np
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
 
-from pipeline.applications.records.events import choose_decoder
-from pipeline.applications.records.formats import Decoder
-from pipeline.applications.records.identity import Identities
-from pipeline.applications.records.kafka_source import decode_batch
+from pipeline.applications.by_id.read.payloads.formats import Decoder
+from pipeline.applications.by_id.read.payloads.identity import Identities
+from pipeline.applications.by_id.read.topics.events import choose_decoder
+from pipeline.applications.by_id.read.topics.kafka_source import decode_batch
 from pipeline.bronze.ingest.shares import count_cores, pack_shares, unpack_shares
 from pipeline.bronze.ingest.tasks import SHARES_PER_CORE
 from pipeline.model.affected_range import AffectedRange

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pipeline.answers.answer import Fact, Word
 from pipeline.answers.logs.partitions import cite_finding
-from pipeline.applications.detectors import delivery
+from pipeline.applications.by_id import delivery
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.delivery import Delivery
 from pipeline.model.finding import PROVEN, Finding

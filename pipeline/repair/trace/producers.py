@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pipeline.answers.answer import Fact, Word
-from pipeline.applications.declared.send_findings import SendInstance
-from pipeline.applications.detectors.delivery import LOST, STALLED
-from pipeline.applications.sends.sources import SendOutcome
+from pipeline.applications.by_id.delivery import LOST, STALLED
+from pipeline.applications.by_id.read.sends.sources import SendOutcome
+from pipeline.applications.by_id.report.send_findings import SendInstance
 from pipeline.model.delivery import Delivery
 from pipeline.model.finding import PROVEN, Finding
 from pipeline.model.text import format_count, format_utc

@@ -13,11 +13,11 @@ from pyspark.sql import Column, SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.applications.delivery.lake import tables as lake
-from pipeline.applications.delivery.obstacles import NotComparable
-from pipeline.applications.records.formats import load_decoder
-from pipeline.applications.records.identity import hash_columns
-from pipeline.applications.sends.sources import hash_source, open_sends
+from pipeline.applications.by_id.obstacles import NotComparable
+from pipeline.applications.by_id.read.payloads.formats import load_decoder
+from pipeline.applications.by_id.read.payloads.identity import hash_columns
+from pipeline.applications.by_id.read.sends.sources import hash_source, open_sends
+from pipeline.applications.by_id.read.tables import tables as lake
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import Summary
 from pipeline.repair.sources import AuditedLog, open_readers

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from markupsafe import Markup
 
-from pipeline.applications.detectors.delivery import CODE, REPEATED
+from pipeline.applications.by_id.delivery import CODE, REPEATED
 from pipeline.detect.visibility import changes_reads
 from pipeline.model import delivery as stored
 from pipeline.model.finding import PROVEN, Finding

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pipeline.applications.detectors import consumer_history
+from pipeline.applications.by_position import consumer_history
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.text import format_count, format_span, format_utc
 from pipeline.report.words import Row

@@ -7,10 +7,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
-from pipeline.applications.classes import FORMER_INPUT, WITHOUT_PLUS_ONE
-from pipeline.applications.consumers.classes import NO_COMMIT
-from pipeline.applications.detectors import application_offsets
-from pipeline.applications.spark_jobs.job_positions import JobPosition
+from pipeline.applications.by_count import application_offsets
+from pipeline.applications.by_count.classes import FORMER_INPUT, WITHOUT_PLUS_ONE
+from pipeline.applications.by_position.consumers.classes import NO_COMMIT
+from pipeline.applications.by_position.spark_jobs.job_positions import JobPosition
 from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.detect import lso_pinned
 from pipeline.gold.affected_ranges import list_possible_losses

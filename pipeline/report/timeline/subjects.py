@@ -17,11 +17,8 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.applications.detectors import (
-    application_offsets,
-    consumer_history,
-    declared_application,
-)
+from pipeline.applications.by_count import application_offsets, declared_application
+from pipeline.applications.by_position import consumer_history
 from pipeline.gold.registry.detectors import get_detector, get_offset_topic
 from pipeline.model.finding import Coordinates, Evidence, Finding
 from pipeline.model.grouping import group_rows

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import pyarrow as pa
 
-from pipeline.applications.ledger import combined_commits
-from pipeline.applications.ledger import commits as ledger_commits
-from pipeline.applications.ledger import inputs as ledger_inputs
-from pipeline.applications.ledger import outputs as ledger_outputs
-from pipeline.applications.ledger import topics as ledger_topics
-from pipeline.applications.ledger import transactions as ledger_transactions
-from pipeline.applications.ledger.input_summary import INPUTS
+from pipeline.applications.by_count.ledger import combined_commits
+from pipeline.applications.by_count.ledger import commits as ledger_commits
+from pipeline.applications.by_count.ledger import inputs as ledger_inputs
+from pipeline.applications.by_count.ledger import outputs as ledger_outputs
+from pipeline.applications.by_count.ledger import topics as ledger_topics
+from pipeline.applications.by_count.ledger import transactions as ledger_transactions
+from pipeline.applications.by_count.ledger.input_summary import INPUTS
 from pipeline.model.query import Span
 from pipeline.replay.markers.partition import Key
 from pipeline.silver.ledger_logs import (

@@ -10,36 +10,44 @@ from operator import attrgetter
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.applications.delivery.aborted_outputs import add_aborted_outputs
-from pipeline.applications.delivery.awaited_records import AwaitedRecords
-from pipeline.applications.delivery.carried_losses import carry_losses
-from pipeline.applications.delivery.compacted_repeats import find_compacted_repeats
-from pipeline.applications.delivery.due.asked_positions import list_asked
-from pipeline.applications.delivery.due.due_offsets import PipelineWindows
-from pipeline.applications.delivery.due.logs import OpenTransaction, PipelineLogs
-from pipeline.applications.delivery.earlier import open_tables
-from pipeline.applications.delivery.excused_outputs import find_unexcused_loss
-from pipeline.applications.delivery.excuses import excuse_losses, may_have_excuses
-from pipeline.applications.delivery.judgement import PipelineJudgement
-from pipeline.applications.delivery.known_repeats import (
+from pipeline.applications.by_id.account import ranges
+from pipeline.applications.by_id.account.pipelines.aborted_outputs import add_aborted_outputs
+from pipeline.applications.by_id.account.pipelines.awaited_records import AwaitedRecords
+from pipeline.applications.by_id.account.pipelines.carried_losses import carry_losses
+from pipeline.applications.by_id.account.pipelines.compacted_repeats import find_compacted_repeats
+from pipeline.applications.by_id.account.pipelines.excused_outputs import find_unexcused_loss
+from pipeline.applications.by_id.account.pipelines.excuses import excuse_losses, may_have_excuses
+from pipeline.applications.by_id.account.pipelines.judgement import PipelineJudgement
+from pipeline.applications.by_id.account.pipelines.known_repeats import (
     hand_on_repeats,
     select_own_repeats,
     select_ready,
 )
-from pipeline.applications.delivery.lake.awaited_rows import find_unkept_rows
-from pipeline.applications.delivery.lake.missing_rows import explain_missing_rows
-from pipeline.applications.delivery.lake.older_rows import OlderRows, check_older_rows
-from pipeline.applications.delivery.lake.table_identity import add_identity
-from pipeline.applications.delivery.lake.tables import WrongTable, are_pinned
-from pipeline.applications.delivery.obstacles import NotComparable
-from pipeline.applications.delivery.open_outputs import find_foreign_transactions
-from pipeline.applications.delivery.results import ranges
-from pipeline.applications.delivery.results.input_counts import InputCounter
-from pipeline.applications.delivery.results.rows import FaultCounts, describe_pipeline, list_rows
-from pipeline.applications.delivery.trials import FailedTrials, add_doubts, find_failed_trials
-from pipeline.applications.records.comparison import compare
-from pipeline.applications.records.fates import RecordFault
-from pipeline.applications.sends.check import SendCheck, SendResult
+from pipeline.applications.by_id.account.pipelines.open_outputs import find_foreign_transactions
+from pipeline.applications.by_id.account.pipelines.trials import (
+    FailedTrials,
+    add_doubts,
+    find_failed_trials,
+)
+from pipeline.applications.by_id.account.results.input_counts import InputCounter
+from pipeline.applications.by_id.account.results.rows import (
+    FaultCounts,
+    describe_pipeline,
+    list_rows,
+)
+from pipeline.applications.by_id.account.sends.check import SendCheck, SendResult
+from pipeline.applications.by_id.account.tables.awaited_rows import find_unkept_rows
+from pipeline.applications.by_id.account.tables.missing_rows import explain_missing_rows
+from pipeline.applications.by_id.account.tables.older_rows import OlderRows, check_older_rows
+from pipeline.applications.by_id.account.tables.table_identity import add_identity
+from pipeline.applications.by_id.fates import RecordFault
+from pipeline.applications.by_id.match.comparison import compare
+from pipeline.applications.by_id.match.due.due_offsets import PipelineWindows
+from pipeline.applications.by_id.obstacles import NotComparable
+from pipeline.applications.by_id.read.earlier import open_tables
+from pipeline.applications.by_id.read.positions.asked_positions import list_asked
+from pipeline.applications.by_id.read.tables.tables import WrongTable, are_pinned
+from pipeline.applications.by_id.read.topics.logs import OpenTransaction, PipelineLogs
 from pipeline.model.delivery import Delivery
 from pipeline.model.grouping import group_rows
 from pipeline.run.steps.second_read import find_lost_logs, hide_payloads

@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 
-from pipeline.applications.race_damage import name_offset_race
+from pipeline.applications.by_position.race_damage import name_offset_race
 from pipeline.detect import mixed_epochs, visibility
 from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows

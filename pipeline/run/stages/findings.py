@@ -13,9 +13,9 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from pipeline.applications.assessment import assess_applications
-from pipeline.applications.detectors import application_offsets
-from pipeline.applications.inferred.plain_pairs import read_pairs
+from pipeline.applications.by_count import application_offsets
+from pipeline.applications.by_count.assessment import assess_applications
+from pipeline.applications.by_count.inferred.plain_pairs import read_pairs
 from pipeline.bronze.coverage.doubts import Doubt
 from pipeline.bronze.coverage.report import summarise_coverage
 from pipeline.gold import findings as finding_rows

@@ -7,8 +7,12 @@ from functools import partial
 
 import pyarrow as pa
 
-from pipeline.applications.ledger.inputs import SOURCES
-from pipeline.applications.spark_jobs.job_positions import JobCounter, JobPosition, locate_jobs
+from pipeline.applications.by_count.ledger.inputs import SOURCES
+from pipeline.applications.by_position.spark_jobs.job_positions import (
+    JobCounter,
+    JobPosition,
+    locate_jobs,
+)
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Span
 from pipeline.silver.ledger_logs import LedgerLog, describe_logs

@@ -13,7 +13,7 @@ from functools import partial
 
 from pyspark.sql import DataFrame
 
-from pipeline.applications.records.measure import measure_records
+from pipeline.applications.by_id.record_rules.measure import measure_records
 from pipeline.bronze.coverage.doubts import read_doubts, store_doubts
 from pipeline.bronze.coverage.open_questions import list_questions
 from pipeline.detect.common.rows import UNUSUAL_MARKERS

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 from pyspark.sql import SparkSession
 
 import schemas
-from pipeline.applications.records.formats import load_decoder
+from pipeline.applications.by_id.read.payloads.formats import load_decoder
 from pipeline.bronze.ingest.redaction import find_comparable_runs
 from pipeline.model.errors import InputReadError
 from pipeline.model.query import Cuts, Select

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, cast
 
 from pipeline.answers.overview import build_overview
-from pipeline.applications.records.suite import find_dropped_rules
+from pipeline.applications.by_id.record_rules.suite import find_dropped_rules
 from pipeline.bronze.coverage.doubts import (
     Doubt,
     list_messages,

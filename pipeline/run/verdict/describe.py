@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 
-from pipeline.applications.detectors import declared_application
+from pipeline.applications.by_count import declared_application
 from pipeline.bronze.coverage.doubts import store_doubts
 from pipeline.bronze.coverage.nights.night import Night
 from pipeline.bronze.coverage.nights.night_report import list_night_doubts, summarise_full_reads

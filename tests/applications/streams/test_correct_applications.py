@@ -17,7 +17,7 @@ import shutil
 
 import pytest
 
-from pipeline.applications.detectors import streams_state
+from pipeline.applications.streams import streams_state
 from pipeline.model.assumptions import Assumption
 from schemas import streams
 from tests.applications.streams import state_recordings

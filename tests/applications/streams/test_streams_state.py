@@ -13,8 +13,7 @@ import pytest
 
 import kafka_transaction_audit as kta
 from pipeline import audit
-from pipeline.applications.detectors import streams_state
-from pipeline.applications.streams import changelog_clues, changelogs, state_stores
+from pipeline.applications.streams import changelog_clues, changelogs, state_stores, streams_state
 from pipeline.applications.streams.store_contents import ContentReader
 from pipeline.applications.streams.store_findings import DELETE_TASK, RESTORE_LOST_ENTRIES
 from pipeline.bronze.inputs.rocksdb import TIMESTAMPED

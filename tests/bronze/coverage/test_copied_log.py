@@ -7,8 +7,8 @@ import pytest
 
 from pipeline.answers.consumers.group_history import find_log_start
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.applications.inferred.rewinds import find_repeated_rewinds
-from pipeline.applications.records.topic_partitions import TopicPartitions
+from pipeline.applications.by_count.inferred.rewinds import find_repeated_rewinds
+from pipeline.applications.by_id.read.topics.topic_partitions import TopicPartitions
 from pipeline.model.keys import Partition
 from pipeline.run.stages.coverage import list_replica_rows, measure_coverage
 from pipeline.settings.config import Config

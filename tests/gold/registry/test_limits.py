@@ -10,7 +10,7 @@ from pipeline.gold.registry.limits import count_limits
 from pipeline.model.limits import Limit
 from pipeline.settings.config import Config
 from pipeline.wire.log_dir import partition_for
-from tests.applications.plain_consumers import CASES, write_consumers
+from tests.applications.by_position.plain_consumers import CASES, write_consumers
 from tests.detect.small import STATE_TOPIC, TOPIC, Small, start
 from tests.fetch.transactions import ORDERS, serve
 from tests.support import builders, harness, log_layout

@@ -9,10 +9,11 @@ from shutil import unpack_archive
 
 from pipeline.settings import config
 from pipeline.settings.config import Config
-from tests.applications import plain_consumers, test_faulty_services, test_spark_jobs
-from tests.applications.delivery.simulated_pipelines import MAX_DELAY_MS, Pipeline
+from tests.applications.by_count import test_faulty_services
+from tests.applications.by_count.test_recorded_services import FOLDERS, declare
+from tests.applications.by_id.pipelines.simulated_pipelines import MAX_DELAY_MS, Pipeline
+from tests.applications.by_position import plain_consumers, test_spark_jobs
 from tests.applications.simulated import Broker, Service
-from tests.applications.test_recorded_services import FOLDERS, declare
 from tests.defects.record import RECORDINGS, read_truth
 from tests.defects.scenario import list_cases
 from tests.property import model_faults, model_output

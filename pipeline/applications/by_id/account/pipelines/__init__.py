@@ -1,0 +1,1 @@
+"""Decides which records of a pipeline are lost or repeated. Begin with `judgement.py`."""

@@ -1,0 +1,698 @@
+"""Decides which differences between the input and the output of a pipeline are proven.
+
+Tests: `tests/applications/by_id/pipelines`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+
+from pipeline.applications.by_id.account.ranges import CarriedPart, ProvenPart, Total
+from pipeline.applications.by_id.fates import (
+    CANDIDATES,
+    HOLE_SIGNS,
+    ComparisonSign,
+    Fate,
+    FaultCandidate,
+    InputFate,
+    RecordFault,
+    Recount,
+)
+from pipeline.applications.by_id.match.comparison import NOT_READ
+from pipeline.applications.by_id.match.due.due_offsets import PipelineWindows
+from pipeline.applications.by_id.obstacles import NotComparable
+from pipeline.applications.by_id.read.earlier import OutputState
+from pipeline.applications.by_id.read.tables.table_history import has_gone_back, read_history
+from pipeline.applications.by_id.read.tables.tables import find_written_ms
+from pipeline.applications.by_id.read.topics.logs import Log
+from pipeline.applications.by_id.request import Request
+from pipeline.model.grouping import group_rows
+from pipeline.model.keys import Partition
+from pipeline.model.text import format_count
+from schemas.delivery import DeliveryObstacle, MissingCause
+from schemas.gold import Effect
+
+_ALL = range(2**62)
+_RARELY_SHARED = 10
+"""An id still identifies an event if at most one input record in so many repeats one."""
+_LACKS_OUTPUT: tuple[Fate, ...] = RecordFault.LOST, InputFate.MAYBE_REMOVED, InputFate.BEFORE_START
+_NOT_ARRIVED = *_LACKS_OUTPUT, InputFate.AMBIGUOUS, InputFate.DROPPED
+_KEEP_OUTPUT = (
+    "If compaction or retention removed them, set the topic's min.compaction.lag.ms or retention.ms to more than the "
+    "time between two audits"
+)
+_OUTDATED_COPY = (
+    "its table has the ids of aborted records, but the job has read on long after the copy, so they may have been sent "
+    "again since. Audit a new copy, or the cluster itself"
+)
+_SHARED_IDS = (
+    "several input records have the same id, so a difference at the edge of the copy proves nothing. "
+    "Set by to a unique event id"
+)
+
+
+def are_ids_shared(shared_count: int, input_count: int) -> bool:
+    """Whether so many inputs repeat an id that it does not identify an event."""
+    return shared_count * _RARELY_SHARED > input_count
+
+
+class PipelineJudgement:
+    """The comparison of one pipeline.
+
+    Attributes:
+        is_whole: The logs were read from their start, and not only from where the earlier run ended.
+        proven: What `decide` has accepted.
+        doubt: The first reason why it could not decide something.
+        unexcused_counts: How many of `InputFate.MAYBE_REMOVED` count as lost, because too few offsets are gone.
+        has_only_records: By input topic, see `silver.delivery`.
+    """
+
+    def __init__(
+        self, windows: PipelineWindows, request: Request, totals: Sequence[Total], *, is_whole: bool
+    ) -> None:
+        self.windows = windows
+        self.request = request
+        self.is_whole = is_whole
+        self._entry = windows.entry
+        self._earlier = windows.earlier
+        self._totals = group_rows(totals, lambda total: total.fate)
+        self._of_inputs = group_rows(
+            (total for total in totals if not total.is_output),
+            lambda total: (total.fate, total.key),
+        )
+        self._of_outputs = group_rows(
+            (total for total in totals if total.is_output), lambda total: (total.fate, total.key)
+        )
+        self._logs = {log.key: log for log in (*windows.inputs, *windows.outputs)}
+        self.proven: list[ProvenPart] = []
+        self.doubt: tuple[DeliveryObstacle, str] | None = None
+        self.unexcused_counts: Mapping[Partition, int] = {}
+        self._unproven: set[RecordFault] = set()
+        self._inputs = {window.key: window for window in request.inputs}
+        self._due = {window.key: window.due for window in request.inputs}
+        by_topic = group_rows(windows.inputs, lambda log: log.topic)
+        self.has_only_records = {
+            topic: self._has_only_records(logs) for topic, logs in by_topic.items()
+        }
+
+    def get_due(self, key: Partition) -> range:
+        return self._due[key]
+
+    def leaves_out_counted(self, key: Partition) -> bool:
+        """Whether the earlier run has counted records that lie before those of this comparison."""
+        earlier = self._earlier.inputs.get(key)
+        return earlier is not None and self._due[key].start > (earlier.start_offset or 0)
+
+    def list_recounted(self) -> Iterator[CarriedPart]:
+        """Yields where the total of the arrived records depends on the ranges that the earlier run has missed."""
+        for key, row in self._earlier.inputs.items():
+            is_recounted = self._entry.compares_ids and self.count(Recount.DUE, key)
+            if is_recounted and row.has_faults and self.leaves_out_counted(key):
+                for effect in (Effect.LOST, Effect.REMOVED):
+                    start = self._due[key].start
+                    yield CarriedPart(*self._entry.key, *key, effect.value, log_start=0, stop=start)
+
+    def find_first_row(self, key: Partition) -> int | None:
+        """Returns the lowest offset that has a row in the table."""
+        if offsets := self.windows.offsets:
+            return offsets.extents[key].first_offset if key in offsets.extents else None
+        return min(
+            (row.first_offset for row in self._of_inputs[ComparisonSign.DELIVERED, key]),
+            default=None,
+        )
+
+    def _has_only_records(self, logs: Sequence[Log]) -> bool | None:
+        """Is None until a run has seen an offset of the topic."""
+        if not self.windows.offsets or self._entry.selects_records:
+            return None
+        signs = []
+        for log in logs:
+            earlier = self._earlier.inputs.get(log.key)
+            if earlier and earlier.has_only_records is not None:
+                signs.append(earlier.has_only_records)
+            offset_count = log.end - self._due[log.key].start
+            if offset_count > 0 and log.is_intact:
+                fates = InputFate.DUE, InputFate.PENDING, InputFate.DEAD_LETTER
+                record_count = sum(self.count(fate, log.key) for fate in fates)
+                signs.append(record_count == offset_count and not log.may_be_compacted)
+        return all(signs) if signs else None
+
+    def count(self, fate: Fate, key: Partition | None = None) -> int:
+        """Counts the records of an input partition, or of the whole pipeline."""
+        totals = self._of_inputs[fate, key] if key else self._totals[fate]
+        return sum(total.record_count for total in totals)
+
+    def count_arrived(self, key: Partition | None = None) -> int:
+        return self.count(InputFate.DUE, key) - sum(self.count(fate, key) for fate in _NOT_ARRIVED)
+
+    def count_excused(self, key: Partition) -> int:
+        """Counts the records whose output retention or the cleaner may have removed."""
+        return self.count(InputFate.MAYBE_REMOVED, key) - self.unexcused_counts.get(key, 0)
+
+    def count_excused_earlier(self, key: Partition) -> int:
+        """Does the same for the records that only earlier runs have compared, while the input has any of them."""
+        row = self._earlier.inputs.get(key)
+        if row is None or not row.excused_end_offset:
+            return 0
+        is_left = self._logs[key].readable_start < row.excused_end_offset <= self._due[key].start
+        return (row.excused_count or 0) if is_left else 0
+
+    def count_removed_inputs(self) -> int:
+        """Counts the offsets that retention and the cleaner have taken from the inputs."""
+        return sum(
+            log.first_readable + sum(self.count(sign, log.key) for sign in HOLE_SIGNS)
+            for log in self.windows.inputs
+        )
+
+    def count_in_output(self, fate: Fate, key: Partition) -> int:
+        return sum(total.record_count for total in self._of_outputs[fate, key])
+
+    def find_extent(self, fate: Fate, key: Partition) -> range:
+        """Returns the offsets from the first to the last input record with a fate."""
+        totals = self._of_inputs[fate, key]
+        return range(
+            min((total.first_offset for total in totals), default=0),
+            max((total.last_offset + 1 for total in totals), default=0),
+        )
+
+    def find_first_ahead(self, key: Partition) -> int | None:
+        """Returns the first offset of an output partition that belongs to a pending record."""
+        totals = self._of_outputs[ComparisonSign.AHEAD, key]
+        return min((total.first_offset for total in totals), default=None)
+
+    def has_stand_ins(self, fate: Fate) -> bool:
+        return any(not total.is_exact for total in self._totals[fate])
+
+    @property
+    def can_prove_loss(self) -> bool:
+        """Whether `decide` has found nothing unread that may be a missing output."""
+        return RecordFault.LOST not in self._unproven
+
+    def find_firm_start(self, key: Partition) -> int:
+        """Returns the offset from which each due record that this run does not find lost has its output."""
+        window = self._inputs.get(key)
+        if window is None or self.doubt:
+            return _ALL.stop
+        first_checked = max(window.due.start, self.find_first_delivered(key))
+        maybe_removed = self.find_extent(InputFate.MAYBE_REMOVED, key)
+        return max(first_checked, window.whole_from, window.uncut_from, maybe_removed.stop)
+
+    def find_first_delivered(self, key: Partition) -> int:
+        return max(
+            (row.last_offset + 1 for row in self._of_inputs[InputFate.BEFORE_START, key]), default=0
+        )
+
+    def find_output_starts(self) -> dict[Partition, int]:
+        """Returns from where the outputs are still complete, if removed records may explain missing ones."""
+        if not any(map(self.count, _LACKS_OUTPUT)):
+            return {}
+        return {
+            total.key: total.last_offset + 1
+            for total in self._totals[ComparisonSign.GONE]
+            if not self._logs[total.key].skips_offsets
+            and total.last_offset >= self._logs[total.key].start
+        }
+
+    def needs_whole_logs(self) -> bool:
+        """Whether the new records alone show something that older ones may explain."""
+        if self.is_whole:
+            return False
+        if self.has_shared_ids:
+            return True
+        if any(
+            self._totals[fate]
+            for fate in (RecordFault.LOST, RecordFault.REPEATED, RecordFault.ABORTED)
+        ):
+            return True
+        if self.windows.tables:
+            arrived = sum(row.arrived_count or 0 for row in self._earlier.inputs.values())
+            if self._may_lack_older_rows(arrived):
+                return True
+            return (self.count_unexpected_rows() or 0) > arrived * (
+                self._entry.outputs_per_input.max or 1
+            )
+        return self.is_only_writer and any(
+            total.first_offset
+            < self.windows.timeline.find_explained_outputs(self._logs[total.key], margin_ms=0).stop
+            for total in self._totals[RecordFault.UNEXPECTED]
+        )
+
+    def _may_lack_older_rows(self, arrived_count: int) -> bool:
+        """The rows of older records are unexpected if only the new records were read. Raises `WrongTable`."""
+        tables = self.windows.tables
+        versions = self._earlier.decided_versions
+        surplus = (
+            self.count(RecordFault.UNEXPECTED) - arrived_count * self._entry.outputs_per_input.min
+        )
+        if surplus == 0 or not self._entry.outputs_per_input.min:
+            return False
+        if surplus < 0 or versions is None or has_gone_back(tables, versions):
+            return True
+        # Rows that the copy cannot explain may hide that others are gone.
+        history = read_history(tables, versions)
+        return bool(history.removals or history.gaps)
+
+    def may_hide_lost_updates(self) -> bool:
+        """Whether records count as dropped although a MERGE updates the table's rows. Raises `WrongTable`."""
+        if not self.count(InputFate.DROPPED):
+            return False
+        return read_history(self.windows.tables, self._earlier.decided_versions).has_merged_updates
+
+    def count_unexpected_rows(self) -> int | None:
+        """For a table by id. Its rows have no order, so the copy must hold the input of all of them."""
+        windows = self.windows
+        count = self.count(RecordFault.UNEXPECTED)
+        if not (count and windows.tables and self.is_only_writer):
+            return 0
+        has_lost_input = windows.formers or any(log.start for log in windows.inputs)
+        if self.doubt or windows.absent or has_lost_input:
+            return None
+        reached_ms = min(windows.logs.copied_ms, *(log.reached_ms for log in windows.inputs))
+        written_ms = find_written_ms(windows.tables)
+        return count if written_ms and written_ms <= reached_ms else None
+
+    def decide(self) -> None:
+        """Raises `NotComparable` if the table has rows that this input cannot have given."""
+        self._unproven = set(self._list_unproven())
+        # A stand-in before the start may stand for a later record, which is then lost.
+        may_hide_loss = not self.windows.timeline.is_output_cut and any(
+            not total.is_exact for total in self._totals[InputFate.BEFORE_START]
+        )
+        if (self.count(InputFate.AMBIGUOUS) or may_hide_loss) and self.has_shared_ids:
+            self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
+        for fate in RecordFault:
+            if fate not in self._unproven:
+                self.proven += [part for part in self._list_parts(fate) if not part.is_empty]
+        with_stand_ins = {part.total.fate for part in self.proven if not part.is_exact}
+        for fate, candidates in CANDIDATES.items():
+            if fate in with_stand_ins:
+                totals = self._totals[candidates]
+                self.proven += [ProvenPart(total, _ALL, is_exact=False) for total in totals]
+
+    def _list_parts(self, fate: RecordFault) -> Iterator[ProvenPart]:
+        """Yields each total of a fault that can be reported, with the offsets in which it is proven."""
+        reads_aborted = self._reads_aborted
+        for total in self._totals[fate]:
+            if fate is RecordFault.ABORTED:
+                if reads_aborted:
+                    unshared = _ALL[self.windows.get_shared_end(total.key) :]
+                    yield ProvenPart(total, unshared, total.is_exact or total.is_resent)
+                continue
+            # If an aborted record was sent again and both arrived, that is one fault.
+            is_reported_as_aborted = total.is_resent and reads_aborted
+            if total.topic and not is_reported_as_aborted:
+                yield ProvenPart(
+                    total, self._limit(total), total.is_exact, self._choose_cause(total)
+                )
+
+    def _choose_cause(self, total: Total) -> MissingCause:
+        """Says whether a record outside the copy may explain a missing output."""
+        if total.is_deletable:
+            return MissingCause.MAYBE_TOMBSTONE
+        if total.is_respelled:
+            return MissingCause.MAYBE_OTHER_SPELLING
+        if self.may_repeat_removed_ids:
+            return MissingCause.MAYBE_DUPLICATE
+        return MissingCause.NEVER_ARRIVED
+
+    @property
+    def may_repeat_removed_ids(self) -> bool:
+        """Whether a record may need no output, because both its first copy and the output of that are gone."""
+        windows = self.windows
+        is_input_cut = bool(windows.absent) or any(log.start for log in windows.inputs)
+        return self._entry.deduplicates and is_input_cut and windows.timeline.is_output_cut
+
+    @property
+    def _reads_aborted(self) -> bool:
+        was_proven = any(row.aborted_count for row in self._earlier.inputs.values())
+        return was_proven or any(total.is_exact for total in self._totals[RecordFault.ABORTED])
+
+    def list_carried(self) -> Iterator[CarriedPart]:
+        """Yields where the ranges of the earlier run stay true, because this run has not decided them anew."""
+        starts = {window.key: window.due.start for window in self.request.inputs}
+        for key in (*self._earlier.inputs, *self._earlier.outputs):
+            log = self._logs.get(key)
+            for fate in RecordFault:
+                if fate is RecordFault.LOST:
+                    continue  # `carry_losses` and `explain_missing_rows` keep these.
+                stop = max(starts.get(key, _ALL.stop), self.find_first_delivered(key))
+                if self.doubt or not self.windows.tables:
+                    stop = _ALL.stop  # Nothing takes a record out of a topic again.
+                elif fate is RecordFault.REPEATED and log and self.windows.offsets:
+                    continue
+                elif log and self._may_hide_surplus(log):
+                    stop = max(stop, log.start)
+                yield CarriedPart(
+                    *self._entry.key,
+                    *key,
+                    effect=fate.value,
+                    log_start=self._find_carried_start(fate, log),
+                    stop=stop,
+                )
+            yield from self._list_carried_candidates(key)
+
+    def _may_hide_surplus(self, log: Log) -> bool:
+        """Whether a comparison by ids does not prove what a table has too often of the compacted part of an input."""
+        is_compacted = self._entry.compares_ids and log.may_be_compacted
+        return is_compacted and self.count_removed_inputs() > 0
+
+    def _find_carried_start(self, fate: RecordFault, log: Log | None) -> int:
+        """Retention repairs nothing. Only the repeats that the declaration allows are forgotten with their records."""
+        is_allowed = fate is RecordFault.REPEATED and self._entry.delivery == "at_least_once"
+        return log.start if log and is_allowed else 0
+
+    def _list_carried_candidates(self, key: Partition) -> Iterator[CarriedPart]:
+        """A stand-in may be in another partition than its candidates, so these stay while any stand-in can."""
+        log = self._logs.get(key)
+        for fate, candidates in CANDIDATES.items():
+            is_repairable = self.windows.tables or fate is RecordFault.LOST
+            if is_repairable and self._replaces_earlier_faults:
+                continue
+            yield CarriedPart(
+                *self._entry.key,
+                *key,
+                effect=candidates.value,
+                log_start=self._find_carried_start(fate, log),
+                stop=_ALL.stop,
+            )
+
+    @cached_property
+    def _replaces_earlier_faults(self) -> bool:
+        """Whether the earlier run had no fault, or this one has decided all input anew."""
+        if not any(row.has_faults for row in self._earlier.inputs.values()):
+            return True
+        if self.doubt or self.windows.absent or self.count(InputFate.BEFORE_START):
+            return False
+        return not any(map(self.find_firm_start, self._due))
+
+    def list_output_states(self) -> Iterator[OutputState]:
+        """An output whose input may be newer than the copy is left to the next run."""
+        stops = {window.key: window.due.stop for window in self.request.outputs}
+        for total in self._totals[RecordFault.UNEXPECTED] if stops and self.is_only_writer else ():
+            if total.last_offset >= (stop := self._limit(total).stop):
+                stops[total.key] = min(stops[total.key], max(stop, total.first_offset))
+        for number, (key, stop) in enumerate(stops.items()):
+            yield self.windows.describe_output(
+                self.request, number, stop, self.find_first_ahead(key)
+            )
+
+    @property
+    def is_only_writer(self) -> bool:
+        return self._entry.is_only_writer(self.windows.logs.facts.config.applications)
+
+    @cached_property
+    def has_shared_ids(self) -> bool:
+        input_count = self.count(InputFate.DUE) + self.count(InputFate.PENDING)
+        return are_ids_shared(self.count(ComparisonSign.SHARED_ID), input_count)
+
+    @property
+    def _has_ever_matched(self) -> bool:
+        rows = self._earlier.all_inputs if self.windows.tables else self._earlier.inputs
+        return any(
+            row.arrived_count or row.removed_count or row.topic_generation for row in rows.values()
+        )
+
+    @property
+    def _may_have_late_repairs(self) -> bool:
+        """Whether a new output may repair an earlier loss, whose input is gone."""
+        has_losses = any(row.has_losses for row in self._earlier.inputs.values())
+        return has_losses and any(log.start for log in self.windows.inputs)
+
+    def _note(self, obstacle: DeliveryObstacle, text: str) -> None:
+        self.doubt = self.doubt or (obstacle, text)
+
+    def _list_unproven(self) -> Iterator[RecordFault]:
+        """Yields the faults that something unread may explain, and notes the doubt."""
+        windows = self.windows
+        if windows.offsets:
+            self._require_same_topic()
+            yield RecordFault.UNEXPECTED  # What is left of these are rows of a former topic.
+            if self.count(RecordFault.LOST) and (count := windows.offsets.rows_without_offset):
+                rows = format_count(count, "row")
+                text = f"its table lacks offsets, but also has {rows} without a valid topic, partition or offset"
+                self._note(DeliveryObstacle.NOT_DECODED, text)
+                yield RecordFault.LOST
+        if windows.selection and windows.selection.doubt:
+            self._note(DeliveryObstacle.NO_MATCH, windows.selection.doubt)
+            yield RecordFault.UNEXPECTED
+        if excluded := self._totals[InputFate.EXCLUDED]:
+            first = min(excluded)
+            self._note(
+                DeliveryObstacle.NO_MATCH,
+                f"its table has rows for {format_count(self.count(InputFate.EXCLUDED), 'record')} that the declaration "
+                f"excludes, such as offset {first.first_offset} of {first.topic}-{first.partition}. Check that where "
+                "is the filter that the pipeline had for them",
+            )
+            yield RecordFault.LOST
+        has_aborted_rows = windows.tables and self._totals[RecordFault.ABORTED]
+        if has_aborted_rows and self._entry.compares_ids and windows.is_copy_outdated:
+            self._note(DeliveryObstacle.NOT_COPIED, _OUTDATED_COPY)
+            yield RecordFault.ABORTED
+        if windows.absent or not self.is_only_writer or self._may_have_late_repairs:
+            yield RecordFault.UNEXPECTED
+        for log in self._logs.values():
+            if not log.is_intact:
+                self._note(
+                    DeliveryObstacle.NOT_COPIED,
+                    f"a part of {log.name} is damaged or was not copied",
+                )
+                yield (
+                    RecordFault.LOST
+                    if log.topic in self._entry.output_topics
+                    else RecordFault.UNEXPECTED
+                )
+        yield from self._list_explained_by_undecoded()
+
+    def _list_explained_by_undecoded(self) -> Iterator[RecordFault]:
+        """A record whose id cannot be read may be the counterpart of any record of the other side."""
+        windows = self.windows
+        for total in sorted(self._totals[ComparisonSign.UNDECODED], key=str):
+            fates = (
+                (RecordFault.LOST,)
+                if total.is_output
+                else (RecordFault.UNEXPECTED, RecordFault.ABORTED)
+            )
+            yield from fates
+            # Retention and the cleaner go on while payloads are fetched from a running cluster.
+            is_removed = total.remark == NOT_READ and windows.logs.facts.plan.payload_readers
+            if is_removed and not (total.is_output and self.count(RecordFault.LOST)):
+                continue
+            records = format_count(total.record_count, "record" if total.topic else "row")
+            place = f"{total.topic}-{total.partition}" if total.topic else "its table"
+            if total.topic and total.first_offset is not None:
+                place += f" (first at offset {total.first_offset})"
+            text = f"the id of {records} of {place} cannot be read: {total.remark}"
+            if is_removed:
+                text += f". {_KEEP_OUTPUT}"
+            self._note(DeliveryObstacle.NOT_DECODED, text)
+
+    def _require_same_topic(self) -> None:
+        """Quotes no number that only the table has, because a column that was named by mistake may hold a payload."""
+        windows = self.windows
+        assert windows.tables
+        assert windows.offsets
+        # The rows of an earlier topic of the same name make all records look repeated.
+        is_suspect = not windows.has_topic_column or (
+            not self._has_ever_matched
+            and self.count(RecordFault.REPEATED) >= self.count(InputFate.DUE) > 0
+        )
+        signs = [
+            *(
+                f"an offset beyond the end of {log.name}"
+                for log in windows.list_exceeded_logs(trusts_checkpoint=is_suspect)
+            ),
+            *(
+                f"offset {total.first_offset} of {total.topic}-{total.partition}, which is a transaction marker"
+                for total in self._totals[RecordFault.UNEXPECTED]
+                if total.last_offset >= windows.get_shared_end(total.key)
+            ),
+            *(
+                f"a partition of {key.topic} that the copy does not know"
+                for key in windows.offsets.extents
+                if not windows.logs.get(key) and key not in windows.absent
+                if all(key.topic != former.topic for former in windows.formers)
+            ),
+        ]
+        if self._may_have_rows_of_other_log():
+            signs.append("an offset from before its input was created again or truncated")
+        if signs:
+            raise NotComparable(
+                DeliveryObstacle.NO_MATCH,
+                f"its table has a row for {min(signs)}. The table may be of another topic or cluster, or of an "
+                "earlier topic of this name. Also check the columns that partition and offset name",
+            )
+
+    def _may_have_rows_of_other_log(self) -> bool:
+        """The rows of a former topic are left out only if the table is appended to."""
+        has_faults = any(self._totals[fate] for fate in RecordFault)
+        if self._entry.upserts and self._earlier.recreated_topics:
+            return has_faults or any(former.skipped_end for former in self.windows.formers.values())
+        return has_faults and self._earlier.has_truncated_input
+
+    def require_match(self) -> None:
+        """If not one record has ever arrived, a wrong declaration is more likely than the loss of all.
+
+        Raises:
+            NotComparable
+        """
+        self._require_each_topic()
+        is_wrong = self._has_other_ids if self._entry.compares_ids else self._has_other_offsets
+        if self._has_ever_matched or RecordFault.LOST in self._unproven:
+            return
+        if is_wrong():
+            raise NotComparable(
+                DeliveryObstacle.NO_MATCH,
+                f"none of the records that it has passed is in {self._entry.output_name}. Check that this is its output"
+                + (", and that by names the same id on both sides" if self._entry.by else ""),
+            )
+        if self._may_be_shorter_topic():
+            raise NotComparable(
+                DeliveryObstacle.NO_MATCH,
+                f"{self._entry.output_name} lacks the newest due records of every partition. They may be lost, or "
+                "this is the table of another topic. If it is the right table, name its column for the topic with the "
+                "setting topic, or audit again after the pipeline has written more rows",
+            )
+
+    def _require_each_topic(self) -> None:
+        """A connector often reads several topics, and writes a table for each."""
+        entry = self._entry
+        topics = {log.topic for log in self.windows.inputs}
+        has_plain_start = any(
+            row.started_by is None and row.moved_from is not None
+            for row in self.windows.timeline.progress.values()
+        )
+        if not (entry.starts == "earliest" or has_plain_start) or entry.inputs or len(topics) == 1:
+            return
+        matched = {
+            log.topic for log in self.windows.inputs if self.find_first_row(log.key) is not None
+        }
+        matched |= {key.topic for key, row in self._earlier.all_inputs.items() if row.arrived_count}
+        if unmatched := {total.topic for total in self._totals[RecordFault.LOST]} - matched:
+            raise NotComparable(
+                DeliveryObstacle.NO_MATCH,
+                f"no record of {min(unmatched)} is in {entry.output_name}. Name the topics that go there with inputs",
+            )
+
+    def _may_be_shorter_topic(self) -> bool:
+        """Whether a table without a topic column may hold another, shorter topic, instead of having lost its end.
+
+        That is ruled out if a partition's rows reach past every loss, or have gaps only where the log has them.
+        """
+        offsets = self.windows.offsets
+        if not (offsets and self.count(RecordFault.LOST)) or self.windows.has_topic_column:
+            return False
+        if self._entry.upserts and (self.count_arrived() or not self._entry.has_offset_columns):
+            return False  # Its rows have the keys of the records.
+        if (letters := self.windows.dead_letters) and self.count(
+            RecordFault.LOST
+        ) <= letters.unmatched_count:
+            return False
+        for key, extent in offsets.extents.items():
+            if not self.count_arrived(key):
+                continue
+            lost = self._of_inputs[RecordFault.LOST, key]
+            has_gaps = extent.row_count <= extent.last_offset - extent.first_offset
+            if all(total.last_offset < extent.last_offset for total in lost) or (
+                has_gaps and all(total.first_offset > extent.last_offset for total in lost)
+            ):
+                return False
+        return True
+
+    def _has_other_offsets(self) -> bool:
+        assert self.windows.offsets
+        extents = self.windows.offsets.extents
+        inputs = self.request.inputs
+        begun = [
+            (extent, window.read)
+            for window in inputs
+            if (extent := extents.get(window.key)) and extent.first_offset < window.read.stop
+        ]
+        if self.count(RecordFault.LOST):
+            return all(extent.last_offset < read.start for extent, read in begun)
+        if self.windows.selection:
+            return False  # It may owe no row for what it has passed.
+        has_passed = any(window.due.stop > window.read.start for window in inputs)
+        return (
+            has_passed
+            and not begun
+            and self._is_idle_group
+            and self._entry.outputs_per_input.min > 0
+        )
+
+    def _has_other_ids(self) -> bool:
+        windows = self.windows
+        has_unexpected = bool(self.count(RecordFault.UNEXPECTED))
+        if self.count(ComparisonSign.DELIVERED) or not self.count(InputFate.DUE):
+            return False
+        is_cut = windows.absent or any(log.start for log in windows.inputs)
+        if not self._entry.outputs_per_input.min:
+            # A filter may have dropped all input that is left.
+            is_unclear = is_cut or self.doubt or self.count(ComparisonSign.SHARED_ID)
+            return has_unexpected and self.is_only_writer and not is_unclear
+        if is_cut and self.count(InputFate.MAYBE_REMOVED):
+            has_unexpected = False  # Retention may have left other records on each side.
+        is_odd = has_unexpected or (self._is_idle_group and not windows.timeline.is_output_cut)
+        is_lost = self.count(RecordFault.LOST) > 0 or bool(self.unexcused_counts)
+        lacks_output = is_lost or (is_odd and any(map(self.count, _LACKS_OUTPUT)))
+        return lacks_output and not self.count_arrived()
+
+    @property
+    def _is_idle_group(self) -> bool:
+        return not (self.windows.checkpoint or self.count(InputFate.PENDING))
+
+    def _limit(self, total: Total) -> range:
+        """Returns the offsets in which a fault is proven."""
+        windows = self.windows
+        log = self._logs[total.key]
+        if total.fate == RecordFault.UNEXPECTED:
+            return windows.timeline.find_explained_outputs(
+                log, margin_ms=max(self._entry.max_delay, 1)
+            )
+        if self._is_ambiguous(total):
+            self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
+            return range(0)
+        if total.fate == RecordFault.REPEATED:
+            # An input that is not in the copy may have had the id twice too.
+            return (
+                range(0)
+                if all(row.is_output for row in self._totals[RecordFault.REPEATED])
+                else _ALL
+            )
+        if not total.is_exact:
+            return _ALL if self._are_candidates_proven else range(0)
+        return self._limit_loss(total)
+
+    @cached_property
+    def _are_candidates_proven(self) -> bool:
+        """A stand-in may be old although the missing output is that of the newest record with its id."""
+        candidates = self._totals[FaultCandidate.LOST]
+        return all(total.last_offset in self._limit_loss(total) for total in candidates)
+
+    def find_proven_end(self, log: Log) -> int:
+        """Returns the input offset below which the copy must have the output."""
+        windows = self.windows
+        proven = windows.timeline.find_passed(log, is_proven=True) if windows.outputs else _ALL.stop
+        return max(proven, self._earlier.get_due_offset(log) if self._earlier.is_complete else 0)
+
+    def _limit_loss(self, total: Total) -> range:
+        """Returns the offsets whose output the copy must have, and notes a doubt if others are missing."""
+        log = self._logs[total.key]
+        proven = self.find_proven_end(log)
+        if total.last_offset >= proven:
+            self._note(
+                DeliveryObstacle.NOT_COPIED,
+                f"records of {log.name} are not in its output, but the output may have been copied too early. "
+                "Give the time of the copy with --copy-started, or audit the cluster itself",
+            )
+        return range(proven)
+
+    def _is_ambiguous(self, total: Total) -> bool:
+        windows = self.windows
+        if total.fate == RecordFault.LOST:
+            return not total.is_exact and (
+                windows.timeline.is_output_cut or bool(self._totals[InputFate.BEFORE_START])
+            )
+        if not self.has_shared_ids:
+            return False
+        return bool(windows.absent) or any(log.start or not log.is_final for log in windows.inputs)

@@ -1,0 +1,1 @@
+"""Turns the decisions about a pipeline into the counts that a run stores."""

@@ -1,0 +1,1 @@
+"""Decides which sends of a producer are lost or repeated. Begin with `judgement.py`."""

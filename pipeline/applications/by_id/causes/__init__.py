@@ -1,0 +1,1 @@
+"""Finds what happened to an application at the records that it has lost or repeated."""

@@ -1,0 +1,1 @@
+"""Finds the partner of each record on the other side."""

@@ -1,0 +1,1 @@
+"""Joins the sends of a producer with the records of its topics."""

@@ -1,0 +1,119 @@
+"""Counts and drops the ids about which there is nothing to decide, before Spark's join sees them.
+
+These are the sends that arrived once, at the offset that they were told if any, and the single records of no send.
+It keeps all ids that are alike but not equal, because one of them may explain why another is missing.
+A record takes the id of a send with its characters. A send keeps its id, by which later steps look it up.
+Dropping ids changes no result. Tests: `tests/applications/by_id/sends/test_send_sieve.py`.
+"""
+
+from __future__ import annotations
+
+from itertools import chain
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyspark.sql import DataFrame
+from pyspark.sql.pandas.types import from_arrow_schema
+
+from pipeline.applications.by_id.match.sieve import MAX_HELD_EVENTS
+from pipeline.applications.by_id.read.parcels import Batches, take_batches, unpack_parcels
+from pipeline.applications.by_id.read.payloads.spellings import adopt_ids, find_mixed
+from pipeline.applications.by_id.read.sends.file_values import ACKNOWLEDGED
+from pipeline.applications.by_id.read.sends.hashing import SEND
+from pipeline.applications.by_id.read.topics.events import EVENT, Zone
+from pipeline.bronze.ingest.shares import send_to_shares
+from pipeline.storage.arrow_arrays import build_batch
+from pipeline.wire.arrays import Array
+
+RECORD = pa.schema(field for field in EVENT if field.name not in ("producer_epoch", "order_value"))
+_DROPPED = pa.schema(
+    dict.fromkeys(("dropped_sends", "dropped_others", "dropped_new_others"), pa.int64())
+)
+_SIFTED = pa.unify_schemas([SEND, RECORD, _DROPPED])
+IS_SEND = "is_of_output IS NOT NULL"
+IS_RECORD = "reading IS NOT NULL"
+_HIGHEST = np.iinfo(np.int64).max
+
+
+def sift_sends(parcels: DataFrame, task_count: int) -> DataFrame:
+    """Takes parcels of `SEND` and of `RECORD`. Returns what is left of them, and rows with the counts of `_DROPPED`."""
+    return send_to_shares(parcels, task_count).mapInArrow(
+        lambda batches: map(_widen, drop_plain_ids(unpack_parcels(batches))),
+        from_arrow_schema(_SIFTED),
+    )
+
+
+def drop_plain_ids(events: Batches) -> Batches:
+    """Keeps the first and the last arrivals of each reading, by time and by offset, because these date the others."""
+    held = take_batches(events, MAX_HELD_EVENTS)
+    if sum(map(len, held)) >= MAX_HELD_EVENTS:
+        yield from chain(held, events)
+        return
+    sends, records = (
+        pa.Table.from_batches([rows for rows in held if rows.schema == schema], schema)
+        for schema in (SEND, RECORD)
+    )
+    records = adopt_ids(records, sends)
+    hash_high, hash_low = (
+        np.concatenate([side[name].fill_null(0) for side in (sends, records)])
+        for name in ("hash_high", "hash_low")
+    )
+    distinct, ids = np.unique(hash_high, return_inverse=True)
+    send_ids, record_ids = np.split(ids, [len(sends)])
+    send_counts, send_rows = _index_rows(send_ids, len(distinct))
+    record_counts, record_rows = _index_rows(record_ids, len(distinct))
+    has_one_copy = (record_counts == 1) & ~find_mixed(ids, hash_low)
+    has_one_copy[record_ids[~_are_readable(records)]] = False
+    is_other = has_one_copy & (send_counts == 0)
+
+    paired = np.flatnonzero(has_one_copy & (send_counts == 1))
+    told = sends.select(["is_of_output", "outcome", "sent_ms", "offset"]).take(send_rows[paired])
+    found = records.select(["reading", "offset"]).take(record_rows[paired])
+    is_in_place = pc.equal(told["offset"], found["offset"]).fill_null(True)
+    is_acknowledged = pc.equal(told["outcome"], ACKNOWLEDGED).fill_null(False)
+    has_arrived = pc.and_(pc.and_(told["is_of_output"], is_acknowledged), is_in_place).to_numpy()
+    arrived = paired[has_arrived]
+    is_arrived = np.zeros_like(is_other)
+    is_arrived[arrived] = True
+    readings = found["reading"].to_numpy()[has_arrived]
+    for values in (told["sent_ms"], found["offset"]):
+        for order in (values, pc.negate(values)):
+            ranks = order.fill_null(_HIGHEST).to_numpy()[has_arrived]
+            is_arrived[arrived[_find_lowest(readings, ranks)]] = False
+
+    is_kept = ~(is_arrived | is_other)
+    yield from sends.filter(is_kept[send_ids]).to_batches()
+    yield from records.filter(is_kept[record_ids]).to_batches()
+    is_new = records["zone"].fill_null(Zone.EARLIER).to_numpy() != Zone.EARLIER
+    counts = is_arrived.sum(), is_other.sum(), is_other[record_ids[is_new]].sum()
+    yield pa.record_batch([[count] for count in counts], schema=_DROPPED)
+
+
+def _index_rows(ids: Array, id_count: int) -> tuple[Array, Array]:
+    """Returns for each id the number of its rows, and one of them."""
+    rows = np.zeros(id_count, np.int64)
+    rows[ids] = np.arange(len(ids))
+    return np.bincount(ids, minlength=id_count), rows
+
+
+def _are_readable(records: pa.Table) -> Array:
+    """A tombstone or a record with a remark may lack its id."""
+    is_unusual = pc.or_kleene(records["is_aborted"], records["is_tombstone"]).fill_null(True)
+    return np.asarray(pc.and_not(records["remark"].is_null(), is_unusual))
+
+
+def _find_lowest(readings: Array, ranks: Array) -> Array:
+    """Returns one position for each reading.
+
+    The positions are in the order of the hashes. So a task that Spark repeats chooses the same ids.
+    """
+    lowest = np.full(readings.max(initial=0) + 1, _HIGHEST)
+    np.minimum.at(lowest, readings, ranks)
+    positions = np.flatnonzero(ranks == lowest[readings])
+    _, firsts = np.unique(readings[positions], return_index=True)
+    return positions.take(firsts)
+
+
+def _widen(rows: pa.RecordBatch) -> pa.RecordBatch:
+    return build_batch(_SIFTED, dict(zip(rows.column_names, rows.columns)), len(rows))

@@ -1,0 +1,1 @@
+"""Compares a table that has one row for each key."""

@@ -1,0 +1,1 @@
+"""Decodes keys and values, and hashes the id of each record."""

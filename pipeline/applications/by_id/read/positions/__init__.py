@@ -1,0 +1,1 @@
+"""Says how far a pipeline had read its input at any time."""

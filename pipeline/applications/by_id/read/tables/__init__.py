@@ -1,0 +1,1 @@
+"""Reads the user's tables and their history."""

@@ -1,0 +1,1 @@
+"""Reads the records of topics, and says which offsets their logs have lost."""

@@ -1,0 +1,1 @@
+"""Turns the stored ranges and counts into findings with their advice."""

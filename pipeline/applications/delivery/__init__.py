@@ -1,1 +1,0 @@
-"""Checks whether each input record of a declared pipeline has arrived exactly once."""

@@ -1,1 +1,0 @@
-"""Checks a table that has one row for each key."""

@@ -1,1 +1,0 @@
-"""Reads the user's tables, and uses their history to tell why a row is missing."""

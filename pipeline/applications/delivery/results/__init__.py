@@ -1,1 +1,0 @@
-"""Turns a comparison into the counts and ranges that a run stores."""

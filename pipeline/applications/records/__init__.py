@@ -1,1 +1,0 @@
-"""The comparison of inputs with outputs, for `gate.records` and for declared pipelines."""
