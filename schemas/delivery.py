@@ -468,6 +468,13 @@ DELIVERY = Table(
             "Whether a run has seen records of no send between those of a producer's sends.",
             True,
         ),
+        Column(
+            "followed_start_offset",
+            "long",
+            "From this offset on, each record that a run has found missing has arrived since, or is still in "
+            "`silver.delivery_range`. Unlike `decided_start_offset`, it reaches back over unseen offsets.",
+            True,
+        ),
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),

@@ -132,6 +132,7 @@ class Delivery(NamedTuple):
     source_end_ms: int | None = None
     after_source_count: int | None = None
     has_other_writers: bool | None = None
+    followed_start_offset: int | None = None
 
     @property
     def has_losses(self) -> bool:

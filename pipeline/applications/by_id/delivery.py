@@ -344,7 +344,7 @@ def _is_pipeline_repaired(facts: Facts, entry: DeclaredApplication, finding: Fin
     if finding.is_of(UNEXPECTED):
         return bool(entry.tables) and rows[0].unexpected_count == 0
     if finding.is_of(LOST, REMOVED):
-        is_decided = _covers_ranges(rows, finding, attrgetter("decided_start_offset"))
+        is_decided = _covers_ranges(rows, finding, attrgetter("followed_start_offset"))
         effect = Effect.LOST if finding.is_of(LOST) else Effect.REMOVED
         return is_decided and not _has_ranges(facts, entry, finding, effect)
     if entry.tables:

@@ -59,6 +59,16 @@ def erased_and_lost(make):
     yield {}
 
 
+def repaired_after_unseen_offsets(make):
+    job = make(is_transactional=True).run().run(lambda _: False).run()
+    night = yield None
+    assert list(summarise(night, job.name)) == ["lost major"]
+    job.run().run().expire().run()
+    yield summarise(night, job.name)
+    job.repair()
+    yield {}
+
+
 def emptied_by_a_condition(make):
     job = make().run().delete(but())
     yield {"removed minor": [0, 1, 2]}
@@ -350,7 +360,15 @@ def test_removed_rows_are_no_loss_and_a_loss_outlives_its_records(spark, tmp_pat
     tell(
         spark,
         tmp_path,
-        [erased_and_lost, emptied_by_a_condition, vacuumed, dropped, without_history, merged],
+        [
+            erased_and_lost,
+            repaired_after_unseen_offsets,
+            emptied_by_a_condition,
+            vacuumed,
+            dropped,
+            without_history,
+            merged,
+        ],
     )
 
 

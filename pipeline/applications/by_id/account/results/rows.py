@@ -291,9 +291,11 @@ def _add_counts(
     decided_starts: list[int | None] = [first_checked]
     if earlier:
         decided_starts += [earlier.decided_start_offset, earlier.start_offset]
+    decided_start = min(offset for offset in decided_starts if offset is not None)
     return row._replace(
         start_offset=start,
-        decided_start_offset=min(offset for offset in decided_starts if offset is not None),
+        decided_start_offset=decided_start,
+        followed_start_offset=decided_start,
         compared_offset=first_checked,
         due_offset=window.due.stop,
         dropped_count=judgement.count(InputFate.DROPPED, log.key),
@@ -334,7 +336,13 @@ def _add_table_state(
     lost_truncate = earlier.truncate_offset if earlier and row.lost_count else None
     # The causes of release 1.4 are decided again only by a run without a doubt.
     has_old_causes = earlier and judgement.doubt and has_outdated_causes(earlier)
+    followed_starts = (
+        zones.decided.start,
+        zones.seen.start if zones.seen else None,
+        earlier.followed_start_offset if earlier else None,
+    )
     return row._replace(
+        followed_start_offset=min(offset for offset in followed_starts if offset is not None),
         truncate_offset=truncate_offsets.get(log.key, lost_truncate),
         unchecked_count=unchecked,
         table_versions=versions,
