@@ -24,9 +24,9 @@ from pipeline.answers.texts.dump_origin import list_foreign_logs
 from pipeline.answers.texts.mentions import find_mentions, parse_place
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.answers.texts.pasted_answers import answer_errors, answer_text, answer_tickets
+from pipeline.earlier_releases.summaries import may_have_selection
 from pipeline.gold.affected_ranges import load_ranges
 from pipeline.model.credentials import redact
-from pipeline.model.earlier_formats import may_have_selection
 from pipeline.model.errors import AuditError, LostTable, UsageError
 from pipeline.model.escaping import quote_words
 from pipeline.model.finding import MIN_ID_LENGTH, Coordinates, Finding, match_id

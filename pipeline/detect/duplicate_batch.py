@@ -47,14 +47,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from pipeline.detect.common.detector import (
-    ClassGate,
-    Detector,
-    DetectorLifecycle,
-    DoubtRule,
-    FindingClass,
-    Need,
-)
+from pipeline.detect.common.detector import ClassGate, Detector, DoubtRule, FindingClass, Need
 from pipeline.detect.common.producer_faults import REPEATS, find_duplicates
 from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.detect.duplicates import new_epochs
@@ -64,7 +57,7 @@ from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.premises import Premise
 from pipeline.model.query import Query, Span
 from pipeline.model.text import format_offsets, format_span, is_one_offset, plural
-from pipeline.silver.facts import Facts, once_per_input
+from pipeline.silver.facts import Facts
 from pipeline.wire.batch import CONTROL_ABORT
 from schemas.gold import Effect
 
@@ -97,7 +90,7 @@ Ranges = list[tuple[int, int]]
 """First and last offsets, in order."""
 
 
-class _UncommittedBatch(NamedTuple):
+class UncommittedBatch(NamedTuple):
     """It is aborted unless it is open."""
 
     replica_id: int
@@ -106,7 +99,7 @@ class _UncommittedBatch(NamedTuple):
 
 
 _UNCOMMITTED_BATCHES = Query(
-    _UncommittedBatch,
+    UncommittedBatch,
     f"""SELECT /*+ BROADCAST(batch) */ replica_id, `offset`, is_open
     FROM {{partition_txn}} JOIN {{batches}} AS batch USING (replica_id, producer_id)
     WHERE :batches AND (is_open OR marker_type = {CONTROL_ABORT:d})
@@ -119,11 +112,11 @@ _UNCOMMITTED_BATCHES = Query(
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each later batch. An aborted batch does not count: no consumer has to read it."""
-    events, uncommitted = _list_repeats(facts)
+    events, uncommitted = list_repeats(facts)
     aborted = {(row.replica_id, row.offset) for row in uncommitted if not row.is_open}
     for event in find_duplicates(events, aborted):
         finding = _describe_exact(event) if event.kind == "exact" else _describe_overlap(event)
-        is_open = _UncommittedBatch(event.replica_id, event.offset, is_open=True) in uncommitted
+        is_open = UncommittedBatch(event.replica_id, event.offset, is_open=True) in uncommitted
         yield replace(
             finding,
             assumes=Assumption.TRANSACTION_COMMITS.unless(not is_open),
@@ -136,7 +129,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     yield from new_epochs.find(facts)
 
 
-def _list_repeats(facts: Facts) -> tuple[list[SequenceEvent], set[_UncommittedBatch]]:
+def list_repeats(facts: Facts) -> tuple[list[SequenceEvent], set[UncommittedBatch]]:
     events = [event for event in facts.select(SEQUENCE_EVENTS) if event.kind in REPEATS]
     batches = {
         (event.replica_id, event.producer_id, offset)
@@ -149,21 +142,6 @@ def _list_repeats(facts: Facts) -> tuple[list[SequenceEvent], set[_UncommittedBa
         )
     }
     return events, set(facts.select(_UNCOMMITTED_BATCHES, batches=batches))
-
-
-def _is_corrected(facts: Facts, finding: Finding) -> bool:
-    """Earlier releases called a duplicate proven while its transaction could still be aborted."""
-    return (finding.partition_name, finding.first_offset) in _locate_aborted_repeats(facts)
-
-
-@once_per_input
-def _locate_aborted_repeats(facts: Facts) -> set[tuple[str, int]]:
-    events, uncommitted = _list_repeats(facts)
-    return {
-        (event.name, event.offset)
-        for event in events
-        if _UncommittedBatch(event.replica_id, event.offset, is_open=False) in uncommitted
-    }
 
 
 def _advise_prevention(facts: Facts, event: SequenceEvent) -> Advice:
@@ -293,5 +271,4 @@ DETECTOR = Detector(
     find,
     classes=CLASSES,
     refuted_by="only a damaged batch header, because both batches are in the log",
-    lifecycle=DetectorLifecycle(is_corrected=_is_corrected),
 )

@@ -17,16 +17,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pipeline.detect.common.detector import (
-    ClassIdentity,
-    Detector,
-    DetectorLifecycle,
-    FindingClass,
-    Need,
-)
+from pipeline.detect.common.detector import ClassIdentity, Detector, FindingClass, Need
 from pipeline.detect.common.rows import UNUSUAL_TXNS
 from pipeline.detect.markers.classes import TORN, WRONG_OUTCOME
-from pipeline.detect.markers.corrections import is_marker_harmless
 from pipeline.model.advice import Advice, Step
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, PROVEN, Finding
@@ -96,5 +89,4 @@ DETECTOR = Detector(
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
     classes=CLASSES,
-    lifecycle=DetectorLifecycle(is_corrected=is_marker_harmless),
 )

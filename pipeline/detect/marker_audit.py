@@ -70,7 +70,6 @@ from pipeline.detect.common.detector import (
     CausedBy,
     Detector,
     DetectorCoverage,
-    DetectorLifecycle,
     DetectorReport,
     Need,
 )
@@ -88,7 +87,6 @@ from pipeline.detect.markers.classes import (
     VANISHED,
     WRONG_OUTCOME,
 )
-from pipeline.detect.markers.corrections import is_marker_fault_refuted
 from pipeline.detect.markers.empty_commits import find_empty_commits
 from pipeline.detect.markers.missing_markers import describe_missing, describe_vanished
 from pipeline.detect.markers.remedies import REMEDIES
@@ -418,7 +416,6 @@ DETECTOR = Detector(
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
     classes=CLASSES,
-    lifecycle=DetectorLifecycle(is_corrected=is_marker_fault_refuted),
     coverage=DetectorCoverage(list_doubts=list_untimed),
     report=DetectorReport(
         cause_rank=3,

@@ -28,14 +28,7 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from pipeline.detect.common.aborted_gaps import GapContent, classify_gaps
-from pipeline.detect.common.detector import (
-    ClassGate,
-    Detector,
-    DetectorLifecycle,
-    DoubtRule,
-    FindingClass,
-    Need,
-)
+from pipeline.detect.common.detector import ClassGate, Detector, DoubtRule, FindingClass, Need
 from pipeline.detect.common.producer_spans import read_spans
 from pipeline.detect.common.rows import SEQUENCE_EVENTS, SequenceEvent
 from pipeline.model.advice import Advice, Step
@@ -46,7 +39,7 @@ from pipeline.model.query import Query, Span
 from pipeline.replay.known_defects import get_defect
 from pipeline.replay.version_bounds import Version
 from pipeline.silver.broker_versions import find_present
-from pipeline.silver.facts import Facts, once_per_input
+from pipeline.silver.facts import Facts
 
 CODE = "sequence_gap"
 LOST = FindingClass(
@@ -149,7 +142,7 @@ _EXPIRIES = Query(
 
 def find(facts: Facts) -> Iterator[Finding]:
     """Yields one finding for each batch after a gap."""
-    events, contents = _list_events(facts)
+    events, contents = list_events(facts)
     gaps = (
         (event.replica_id, event.producer_id, event.previous_offset, event.offset)
         for event in events
@@ -164,24 +157,10 @@ def find(facts: Facts) -> Iterator[Finding]:
             yield _describe(event, _choose_cause(event, place in expiries), content, version)
 
 
-def _list_events(facts: Facts) -> tuple[list[SequenceEvent], dict[tuple[int, int], GapContent]]:
+def list_events(facts: Facts) -> tuple[list[SequenceEvent], dict[tuple[int, int], GapContent]]:
     events = [event for event in facts.select(SEQUENCE_EVENTS) if event.kind in _KINDS]
     events = _recognise_gaps(facts, events)
     return events, classify_gaps(facts, [event for event in events if event.kind == "gap"])
-
-
-def _is_corrected(facts: Facts, finding: Finding) -> bool:
-    return (finding.partition_name, finding.first_offset) in _locate_aborted_gaps(facts)
-
-
-@once_per_input
-def _locate_aborted_gaps(facts: Facts) -> set[tuple[str, int]]:
-    events, contents = _list_events(facts)
-    return {
-        (event.name, event.offset)
-        for event in events
-        if contents.get((event.replica_id, event.offset)) is GapContent.ABORTED
-    }
 
 
 def _recognise_gaps(facts: Facts, events: list[SequenceEvent]) -> list[SequenceEvent]:
@@ -256,5 +235,4 @@ DETECTOR = Detector(
     find,
     classes=CLASSES,
     refuted_by="a batch with the missing numbers in a segment that is not in the copy",
-    lifecycle=DetectorLifecycle(is_corrected=_is_corrected),
 )

@@ -26,14 +26,12 @@ from collections.abc import Iterator
 from pipeline.detect.common.detector import (
     ClassIdentity,
     Detector,
-    DetectorLifecycle,
     DetectorReport,
     FindingClass,
     Need,
 )
 from pipeline.detect.common.rows import UNUSUAL_TXNS, PartitionTxnRow
 from pipeline.detect.hangs.open_transactions import INSIDE_HANGING_TRANSACTION, identify_stray_write
-from pipeline.detect.markers.corrections import are_records_mistimed
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, MAJOR, PROVEN, SUSPICION, Finding
 from pipeline.model.premises import Premise
@@ -125,6 +123,5 @@ DETECTOR = Detector(
     (Need.BATCHES, Need.TRANSACTION_STATE),
     find,
     classes=CLASSES,
-    lifecycle=DetectorLifecycle(is_corrected=are_records_mistimed),
     report=DetectorReport(cause_rank=2, caused_by=INSIDE_HANGING_TRANSACTION),
 )

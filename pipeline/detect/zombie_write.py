@@ -30,17 +30,11 @@ from pipeline.detect.common.detector import (
     ClassIdentity,
     ClassReport,
     Detector,
-    DetectorLifecycle,
     DetectorReport,
     FindingClass,
     Need,
 )
-from pipeline.detect.common.producer_faults import (
-    REGRESSED,
-    STALE_MARKER,
-    list_fenced_writes,
-    may_be_by_operator,
-)
+from pipeline.detect.common.producer_faults import REGRESSED, STALE_MARKER, list_fenced_writes
 from pipeline.detect.common.rows import (
     SEQUENCE_EVENTS,
     UNUSUAL_TXNS,
@@ -48,14 +42,13 @@ from pipeline.detect.common.rows import (
     SequenceEvent,
 )
 from pipeline.detect.hangs.open_transactions import INSIDE_HANGING_TRANSACTION, identify_stray_write
-from pipeline.detect.markers.corrections import are_records_mistimed
 from pipeline.model.advice import Advice, Step
 from pipeline.model.finding import CRITICAL, PROVEN, Finding
 from pipeline.model.keys import PartitionKey
 from pipeline.model.premises import Premise
 from pipeline.model.text import format_value
 from pipeline.replay.known_defects import advise_against_late_writes
-from pipeline.silver.facts import Facts, once_per_input
+from pipeline.silver.facts import Facts
 from schemas.codes import ControlType
 from schemas.gold import Effect
 
@@ -169,19 +162,6 @@ def find(facts: Facts) -> Iterator[Finding]:
             yield _describe_stale(txn) if kind == STALE_MARKER else _describe_fenced(txn, kind)
 
 
-def _is_corrected(facts: Facts, finding: Finding) -> bool:
-    if finding.is_of(AFTER_FENCE):
-        return are_records_mistimed(facts, finding)
-    place = finding.partition_name, finding.first_offset
-    return finding.is_of(STALE_COORDINATOR) and place in _locate_operators_markers(facts)
-
-
-@once_per_input
-def _locate_operators_markers(facts: Facts) -> set[tuple[str, int | None]]:
-    txns = filter(may_be_by_operator, facts.select(UNUSUAL_TXNS))
-    return {(txn.name, txn.marker_offset) for txn in txns}
-
-
 def _describe_regressed(event: SequenceEvent) -> Finding:
     return event.describe(
         label=EPOCH_REGRESSED.name,
@@ -258,7 +238,6 @@ DETECTOR = Detector(
     (Need.BATCHES,),
     find,
     classes=CLASSES,
-    lifecycle=DetectorLifecycle(is_corrected=_is_corrected),
     report=DetectorReport(
         cause_rank=1, caused_by=INSIDE_HANGING_TRANSACTION, get_cause_key=_get_cause_key
     ),

@@ -29,8 +29,8 @@ from pipeline.applications.by_count.classes import OVERTAKEN
 from pipeline.applications.by_count.declared_application import EXTRA_OUTPUT, MISSING_OUTPUT
 from pipeline.applications.by_id import delivery
 from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
-from pipeline.detect import hanging_transaction, lso_pinned
-from pipeline.detect.common.detector import Lifetime, Need, Repair
+from pipeline.detect import hanging_transaction
+from pipeline.detect.common.detector import Lifetime, Repair
 from pipeline.detect.duplicates import new_epochs
 from pipeline.detect.hangs.open_transactions import ENDS_WITH_MARKER
 from pipeline.gold import finding_lists
@@ -46,7 +46,7 @@ from pipeline.gold.proofs.endings import (
 )
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.gold.proofs.outcomes import OpenRecords
-from pipeline.gold.proofs.proof import RULE_VERSION, Proof
+from pipeline.gold.proofs.proof import Proof
 from pipeline.gold.proofs.records import (
     OTHER_LOG,
     Presence,
@@ -58,7 +58,7 @@ from pipeline.gold.proofs.records import (
 from pipeline.gold.proofs.reused_offsets import keep_marks, mark_truncated
 from pipeline.gold.registry.detectors import get_class, get_detector
 from pipeline.model.affected_range import AffectedRange
-from pipeline.model.finding import CRITICAL, INFO, Finding
+from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.settings.applications import is_withdrawn_by
 from pipeline.silver.facts import Facts
@@ -70,6 +70,7 @@ from schemas.truncations import TruncationStatus
 _REFUTED_END_SINCE = 2
 """The first `RULE_VERSION` that has the end `not_found_again`."""
 _Complete = Callable[[list[Finding]], list[Finding]]
+_ListCorrected = Callable[[Facts, Sequence[Proof], Sequence[Proof]], list[Proof]]
 NOT_DECLARED = (
     "this run declares no applications. Give it the settings of the earlier run with --conf. If you have removed the "
     "declaration on purpose, run `accept {id}`"
@@ -103,15 +104,6 @@ class Followed(NamedTuple):
     proofs: list[Proof]
     unchecked: dict[str, str]
     recalled: dict[str, Proof]
-
-
-def _rests_on_kafka(finding: Finding) -> bool:
-    """Whether a finding takes the coordinators for Kafka's. Releases up to 1.7 made such findings on Redpanda."""
-    is_hang = (
-        finding.code in (hanging_transaction.CODE, lso_pinned.CODE) and finding.severity == CRITICAL
-    )
-    needs_commits = Need.CONSUMER_OFFSETS in get_detector(finding.code).needs
-    return is_hang or needs_commits or finding.topic in INTERNAL_TOPICS
 
 
 class Comparison:
@@ -164,16 +156,19 @@ class Comparison:
         earlier = [proof.finding for proof in self._select_valid().values()]
         return replace(self._facts, earlier_findings=earlier)
 
-    def follow(self, findings: list[Finding], complete: _Complete) -> Followed:
+    def follow(
+        self, findings: list[Finding], complete: _Complete, list_corrected: _ListCorrected
+    ) -> Followed:
         """Takes the findings of the detectors. Returns them with their statuses, and with the earlier findings.
 
-        `complete` gives a finding that arises here its id and its evidence.
+        `complete` gives a finding that arises here its id and its evidence. `list_corrected` takes the earlier proofs
+        that the run has not found, and the valid ones among them. It returns those that a false rule has made.
         """
         self._superseded = dict.fromkeys(self._find_fully_checked(), EndReason.REFUTED)
         replaced_ids = find_hangs_of_a_replica(findings, list(self._select_valid().values()))
         self._superseded |= dict.fromkeys(replaced_ids, EndReason.REPLACED)
         self._add_found(findings)
-        self._end_absent(complete)
+        self._end_absent(complete, list_corrected)
         self._end_missing_markers()
         self._prefer_exact_classes()
         self._end_refuted()
@@ -212,16 +207,12 @@ class Comparison:
         findings = [finding for finding in findings if not self._is_left_alone(finding)]
         self._add(renewal.keep_earlier_ids(findings, self._select_valid()))
 
-    def _end_absent(self, complete: _Complete) -> None:
+    def _end_absent(self, complete: _Complete, list_corrected: _ListCorrected) -> None:
         absent = list(self._absent.values())
         valid = list(filter(self._is_valid, absent))
         all_findings = [proof.finding for proof in (*self._current.values(), *valid)]
         reasons, torn = find_endings(self.logs, valid, all_findings)
-        corrected = [proof for proof in absent if proof.is_corrected]
-        facts = self._recall_findings()
-        corrected += (proof for proof in valid if self._is_withdrawn(facts, proof))
-        if self._facts.plan.is_redpanda:
-            corrected += (proof for proof in absent if _rests_on_kafka(proof.finding))
+        corrected = list_corrected(self._recall_findings(), absent, valid)
         for proof in (*corrected, *(state for state, _ in pair_with_hangs(absent, corrected))):
             reasons[proof.finding_id] = EndReason.RULE_CORRECTED
         reasons = self._superseded | reasons
@@ -400,13 +391,6 @@ class Comparison:
         if is_outdated or proof.finding_id in self._superseded:
             return False
         return self._fates[proof.finding_id] not in OTHER_LOG
-
-    def _is_withdrawn(self, facts: Facts, proof: Proof) -> bool:
-        """Whether its detector has run, and now explains the damage of an earlier release's finding differently."""
-        code = proof.finding.code
-        if proof.rule_version >= RULE_VERSION or self._unmet_needs.get(code, "unknown"):
-            return False
-        return get_detector(code).lifecycle.is_corrected(facts, proof.finding)
 
     def _get_declaration(self, proof: Proof) -> str | None:
         return get_detector(proof.finding.code).lifecycle.get_declaration(

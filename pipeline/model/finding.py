@@ -7,10 +7,10 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any, NamedTuple, NotRequired, Protocol, TypedDict
 
+from pipeline.earlier_releases.advice import correct_advice, guess_marks, recover_advice
 from pipeline.model.advice import Advice, are_plain, join_pieces
 from pipeline.model.affected_range import AffectedRange
 from pipeline.model.assumptions import Assumption, derive_certainty, read_assumptions
-from pipeline.model.earlier_formats import correct_advice, guess_marks, recover_advice
 from schemas import gold
 
 MIN_ID_LENGTH = 6

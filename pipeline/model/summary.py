@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Literal, NotRequired, Required, TypedDict
 
+from pipeline.earlier_releases.summaries import add_typed_values
 from pipeline.model.detector_state import DetectorState, Extent
-from pipeline.model.earlier_formats import add_typed_values
 from pipeline.model.finding import Finding
 from pipeline.model.verdict import AuditScope
 from schemas.gold import CURRENT

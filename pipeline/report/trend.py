@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pipeline.bronze.ingest.redaction import find_comparable_runs
-from pipeline.model.earlier_formats import recover_options
+from pipeline.earlier_releases.summaries import recover_options
 from pipeline.model.summary import Summary, parse_summary
 from pipeline.model.text import format_count
 from pipeline.model.verdict import BROKEN_TABLES, Verdict

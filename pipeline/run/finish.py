@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import cast
 
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, read_doubts, store_doubts
+from pipeline.earlier_releases.layouts import SEGMENT_CACHE, SEGMENT_CACHE_FILES
 from pipeline.gold.registry.detectors import DETECTORS
-from pipeline.model.earlier_formats import SEGMENT_CACHE, SEGMENT_CACHE_FILES
 from pipeline.model.summary import Policy, Summary, count_findings
 from pipeline.model.verdict import Verdict
 from pipeline.run import expiry

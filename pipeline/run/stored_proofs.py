@@ -16,12 +16,12 @@ from pipeline.bronze.ingest.redaction import ONE_RUN_KEY, get_key_name
 from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.detect import visibility
 from pipeline.detect.served_aborts.findings import is_served
+from pipeline.earlier_releases.recovered_proofs import recover_proofs
 from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs.proof import LogRange, Proof
 from pipeline.model.summary import ProofFacts, parse_summary
 from pipeline.model.text import format_count
 from pipeline.run.nights.last_reads import read_replayed_rows
-from pipeline.run.recovered_proofs import recover_proofs
 from pipeline.run.steps.handover import Origin
 from pipeline.storage import commits, data_files
 from pipeline.storage.tables import stored

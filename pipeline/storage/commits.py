@@ -35,9 +35,9 @@ from deltalake.exceptions import CommitFailedError, DeltaError
 from deltalake.schema import PrimitiveType
 from deltalake.transaction import AddAction, create_table_with_add_actions
 
+from pipeline.earlier_releases.layouts import INDEXED_COLUMNS, lacks_statistics
 from pipeline.model.address import parse_address
 from pipeline.model.attempts import retry
-from pipeline.model.earlier_formats import INDEXED_COLUMNS, lacks_statistics
 from pipeline.model.errors import OutputConflict, StorageError
 from pipeline.model.text import sanitise
 from pipeline.storage import cache, clients, delta_environment, ownership, retention, store, threads

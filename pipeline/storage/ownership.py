@@ -6,9 +6,9 @@ import posixpath
 import re
 from typing import NamedTuple
 
+from pipeline.earlier_releases.unmarked_tables import UNMARKED_TABLES
 from pipeline.model.errors import ForeignData
 from pipeline.storage import store, threads
-from pipeline.storage.unmarked_tables import UNMARKED_TABLES
 
 NAMES_NOTE = "bronze/_names"
 """Says whether the output holds names or pseudonyms. Every audit writes it before its first table."""

@@ -6,10 +6,11 @@ from shutil import unpack_archive
 
 import pytest
 
-from pipeline.detect import manual_abort, marker_audit
+from pipeline.detect import manual_abort
 from pipeline.detect.markers.classes import MISSING, UNEXPECTED
 from pipeline.detect.markers.clock_differences import find_clock_differences
 from pipeline.detect.markers.empty_commits import find_empty_commits
+from pipeline.earlier_releases import corrections
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import INFO, PROVEN
 from pipeline.settings.config import Config
@@ -44,8 +45,7 @@ def late(root):
     findings = audit.detect()
     stored = [store(UNEXPECTED, row) for row in findings if row.label in ("duplicate", "torn")]
     facts = replace(audit, earlier_findings=stored)
-    is_corrected = marker_audit.DETECTOR.lifecycle.is_corrected
-    return findings, {locate(row) for row in stored if is_corrected(facts, row)}
+    return findings, {locate(row) for row in stored if corrections.is_corrected(facts, row)}
 
 
 def test_late_requests_are_judged_by_their_effect(late):
@@ -73,11 +73,13 @@ def slow(root):
     )
     place = {"topic": "invoices", "partition": 1, "producer_id": 0}
     stored = make_finding(MISSING, **place, first_offset=newest["prepare_offset"])
-    is_corrected = marker_audit.DETECTOR.lifecycle.is_corrected
     return (
         {row.label for row in audit.detect() if row.code == "marker_audit"},
         find_clock_differences(audit)[0],
-        [is_corrected(audit, row) for row in (stored, replace(stored, first_offset=10**6))],
+        [
+            corrections.is_corrected(audit, row)
+            for row in (stored, replace(stored, first_offset=10**6))
+        ],
     )
 
 
@@ -95,7 +97,7 @@ def is_real_loss_withdrawn(root):
     logs.commit_regularly(35_000, 60_000).write_to(root)
     audit = harness.read(root)
     (lost,) = (row for row in audit.detect() if row.is_of(MISSING))
-    return marker_audit.DETECTOR.lifecycle.is_corrected(audit, lost)
+    return corrections.is_corrected(audit, lost)
 
 
 def test_a_real_loss_is_not_withdrawn(is_real_loss_withdrawn):

@@ -12,7 +12,7 @@ from pipeline.bronze.cluster.messages import Refusal
 from pipeline.bronze.coverage.completeness import find_gaps
 from pipeline.bronze.coverage.fetches.fetched_copies import list_failures
 from pipeline.bronze.inputs.plan import build_plan
-from pipeline.bronze.inputs.unverified_fetches import STOPPED_EARLY
+from pipeline.earlier_releases.unverified_fetches import STOPPED_EARLY
 from pipeline.model.errors import AuditError
 from schemas.codes import TXN_TOPIC
 from tests.fetch.served import Log, Served

@@ -2,8 +2,8 @@
 
 import pytest
 
+from pipeline.earlier_releases.summaries import add_typed_values
 from pipeline.gate import checkpoint
-from pipeline.model.earlier_formats import add_typed_values
 from pipeline.model.errors import ConfigError
 from pipeline.settings.config import load
 from pipeline.settings.sections import Gate

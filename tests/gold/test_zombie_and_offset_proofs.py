@@ -9,6 +9,7 @@ from pipeline.detect.hanging_transaction import PREPARE_STUCK
 from pipeline.detect.mixed_epochs import SHARED_MARKER
 from pipeline.detect.served_offset import AHEAD, BEHIND, POSSIBLY_USED
 from pipeline.detect.zombie_write import AFTER_FENCE, STALE_COORDINATOR
+from pipeline.earlier_releases import corrections
 from pipeline.gold.held_advice import wait_for_wrong_offsets
 from pipeline.gold.lifecycle import Memory
 from pipeline.gold.proofs import repairs
@@ -63,7 +64,7 @@ def test_a_stale_marker_was_a_false_alarm_if_it_may_be_an_operators(
 ):
     facts = make_facts(give_results({UNUSUAL_TXNS: txns}))
     finding = make_finding(finding_class, first_offset=13)
-    assert zombie_write.DETECTOR.lifecycle.is_corrected(facts, finding) == is_corrected
+    assert corrections.is_corrected(facts, finding) == is_corrected
 
 
 @for_cases(

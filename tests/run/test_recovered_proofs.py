@@ -4,9 +4,9 @@ import re
 from pathlib import Path
 from shutil import unpack_archive
 
+from pipeline.earlier_releases import recovered_proofs
 from pipeline.model.installation import ROOT
 from pipeline.model.version import VERSION
-from pipeline.run import recovered_proofs
 from pipeline.storage.tables import stored
 from pipeline.storage.tables.run_tables import RunTables
 from schemas import gold

@@ -16,7 +16,7 @@ from pyspark.sql import SparkSession
 from jobs import cli
 from pipeline import catalog
 from pipeline.applications.by_id.record_rules.suite import build_suite
-from pipeline.model.earlier_formats import INDEXED_COLUMNS
+from pipeline.earlier_releases.layouts import INDEXED_COLUMNS
 from pipeline.report.figures.facts import NO_FIGURES
 from pipeline.run.verdict import rejudge
 from pipeline.settings.record_rules import SameKeys

@@ -14,10 +14,10 @@ from typing import Any
 
 import pyarrow as pa
 
+from pipeline.earlier_releases.layouts import SHARED_FOLDERS
 from pipeline.gold import figures
 from pipeline.gold.finding_ids import compute_finding_id
 from pipeline.gold.registry.detectors import DETECTORS
-from pipeline.model.earlier_formats import SHARED_FOLDERS
 from pipeline.model.finding import Finding
 from pipeline.model.summary import parse_summary
 from pipeline.model.version import VERSION

@@ -245,7 +245,7 @@ def outlives_records(finding: Finding) -> bool:
 
 def has_compared_again(facts: Facts, finding: Finding, declaration: str) -> bool:
     """Whether the run has checked the records of a finding that `is_compared_otherwise`."""
-    entry = _find_entry(facts.config, finding)
+    entry = find_entry(facts.config, finding)
     assert entry
     if finding.is_of(STALLED) or is_about_lost_sends(finding):
         return _is_repaired(facts, finding)
@@ -291,7 +291,7 @@ def _find_faults(facts: Facts) -> Iterator[Finding]:
             yield from replaced_tables.find_replacement(entry, rows[0])
 
 
-def _find_entry(config: Config, finding: Finding) -> DeclaredApplication | None:
+def find_entry(config: Config, finding: Finding) -> DeclaredApplication | None:
     entries = (
         entry
         for entry in config.pipelines
@@ -303,7 +303,7 @@ def _find_entry(config: Config, finding: Finding) -> DeclaredApplication | None:
 
 def _format_declaration(config: Config, finding: Finding) -> str | None:
     """Settings without any application may just be those of another audit, so they withdraw no declaration."""
-    if entry := _find_entry(config, finding):
+    if entry := find_entry(config, finding):
         if finding.is_of(REPEATED):
             return entry.format_declaration(entry.delivery)
         if finding.is_of(REMOVED) and DELETABLE in finding.instance_names[1:]:
@@ -313,7 +313,7 @@ def _format_declaration(config: Config, finding: Finding) -> str | None:
 
 
 def _is_repaired(facts: Facts, finding: Finding) -> bool:
-    entry = _find_entry(facts.config, finding)
+    entry = find_entry(facts.config, finding)
     if entry is None:
         return False
     if entry.producer:
@@ -346,7 +346,7 @@ def _is_pipeline_repaired(facts: Facts, entry: DeclaredApplication, finding: Fin
     if finding.is_of(LOST, REMOVED):
         is_decided = _covers_ranges(rows, finding, attrgetter("followed_start_offset"))
         effect = Effect.LOST if finding.is_of(LOST) else Effect.REMOVED
-        return is_decided and not _has_ranges(facts, entry, finding, effect)
+        return is_decided and not has_ranges(facts, entry, finding, effect)
     if entry.tables:
         return _covers_ranges(rows, finding, attrgetter("compared_offset"))
     return False
@@ -366,22 +366,7 @@ def _covers_ranges(
     )
 
 
-def _is_corrected(facts: Facts, finding: Finding) -> bool:
-    """Whether the table still lacks its rows, but for another cause, or its versions no longer prove a loss."""
-    entry = _find_entry(facts.config, finding)
-    if not (entry and entry.tables and finding.is_of(LOST, REMOVED)):
-        return False
-    rows = list_rows(facts, entry)
-    if OLDER_ROWS in finding.instance_names[1:]:
-        return all(row.older_rows_removed == 0 for row in rows)
-    # A comparison with a doubt repairs nothing, so only `excuse_losses` can have withdrawn the ranges.
-    is_doubtful = all(row.obstacle and row.lost_count is not None for row in rows)
-    if entry.version and finding.is_of(LOST) and is_doubtful:
-        return True
-    return _has_ranges(facts, entry, finding, Effect.LOST, Effect.REMOVED)
-
-
-def _has_ranges(
+def has_ranges(
     facts: Facts, entry: DeclaredApplication, finding: Finding, *effects: Effect
 ) -> bool:
     """Whether this run has one of some effects, or an open candidate of a loss, at an offset of an earlier finding."""
@@ -493,9 +478,7 @@ DETECTOR = Detector(
     classes=CLASSES,
     is_about_applications=True,
     identity=DetectorIdentity(also_in_id=("instance_names",)),
-    lifecycle=DetectorLifecycle(
-        is_repaired=_is_repaired, is_corrected=_is_corrected, get_declaration=_format_declaration
-    ),
+    lifecycle=DetectorLifecycle(is_repaired=_is_repaired, get_declaration=_format_declaration),
     coverage=DetectorCoverage(
         explain_skip=lambda facts: (
             None

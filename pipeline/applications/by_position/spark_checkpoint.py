@@ -35,7 +35,6 @@ from pipeline.applications.by_position.consumers.skips import divide_offsets
 from pipeline.applications.by_position.spark_jobs.job_positions import POSITIONS, JobPosition
 from pipeline.applications.by_position.spark_jobs.rewinds import list_rewind_doubts
 from pipeline.applications.by_position.spark_jobs.spark_advice import AFTER_OTHER_LOG, AFTER_REMOVAL
-from pipeline.applications.by_position.spark_jobs.stable_offsets import may_have_transactions
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind
 from pipeline.detect.common.detector import (
     ClassIdentity,
@@ -61,27 +60,17 @@ from schemas.gold import Effect
 from schemas.spark_jobs import STATUS_TEXTS, JobStatus
 
 CODE = "spark_checkpoint"
-_ADVICE_UNTIL_1_8 = "Check that the job reads this cluster."
 
 
 def _has_new_start(facts: Facts, finding: Finding) -> bool:
     """A log that grows past the job's offset repairs nothing. It takes a checkpoint that began after the fault."""
-    rows = _list_own_positions(facts, finding)
+    rows = list_own_positions(facts, finding)
     return bool(rows) and all(
         row.is_in_copied_log and row.query_id not in finding.instance_names for row in rows
     )
 
 
-def _is_corrected(facts: Facts, finding: Finding) -> bool:
-    """Releases up to 1.8.0 took a last stable offset for the end of the log. Only their advice shows the release."""
-    if not finding.is_of(BEYOND_END) or _ADVICE_UNTIL_1_8 not in str(finding.advice):
-        return False
-    rows = _list_own_positions(facts, finding)
-    has_transactions = any(may_have_transactions(facts, row.key) for row in rows)
-    return has_transactions and all(row.is_in_copied_log for row in rows)
-
-
-def _list_own_positions(facts: Facts, finding: Finding) -> list[JobPosition]:
+def list_own_positions(facts: Facts, finding: Finding) -> list[JobPosition]:
     return [
         row
         for row in _read_positions(facts)
@@ -253,7 +242,7 @@ DETECTOR = Detector(
     refuted_by="a job that reads another cluster, or that now uses another checkpoint",
     classes=CLASSES,
     is_about_applications=True,
-    lifecycle=DetectorLifecycle(is_corrected=_is_corrected, get_declaration=_get_declaration),
+    lifecycle=DetectorLifecycle(get_declaration=_get_declaration),
     coverage=DetectorCoverage(
         explain_skip=lambda facts: (
             None if _has_jobs(facts) else "needs the setting applications with a checkpoint"

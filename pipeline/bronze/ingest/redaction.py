@@ -18,7 +18,7 @@ import pyarrow.compute as pc
 from pipeline.bronze.coverage import read_ranges
 from pipeline.bronze.ingest.entry import Row
 from pipeline.bronze.inputs.inventory import LOG, LogDir, Offsets, Plan
-from pipeline.model.earlier_formats import infer_is_key_given
+from pipeline.earlier_releases.summaries import infer_is_key_given
 from pipeline.model.errors import AuditError, ConfigError, UsageError
 from pipeline.model.summary import Summary
 from pipeline.model.text import sanitise

@@ -28,8 +28,8 @@ from pipeline.bronze.inputs.metadata import (
     read_metadata,
 )
 from pipeline.bronze.inputs.metadata_log import read_histories
-from pipeline.bronze.inputs.unverified_fetches import verify_fetches
 from pipeline.collect import HEADERS_SUFFIX, MANIFEST
+from pipeline.earlier_releases.unverified_fetches import verify_fetches
 from pipeline.model.credentials import redact
 from pipeline.model.errors import UsageError
 from pipeline.model.replica_ids import combine_hashes, drop_sign, mark_further

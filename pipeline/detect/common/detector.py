@@ -238,15 +238,12 @@ class DetectorLifecycle(NamedTuple):
         lifetime: How long they last, unless their class says otherwise.
         is_repaired: For a detector that adds up the damage of all runs itself, which can therefore shrink. It says
             whether this run has checked the records of an earlier finding again.
-        is_corrected: Whether a finding of an earlier `RULE_VERSION` that this run has not found was false.
-            Unlike `corrected_in`, it leaves the true findings of the class alone.
         get_declaration: Returns the settings that say what counts as a fault, so that a finding ends when they change.
             If it returns None for a finding that had some, the finding waits for a run that has them.
     """
 
     lifetime: AnyLifetime = Lifetime.RECORDS
     is_repaired: Callable[[Facts, Finding], bool] | None = None
-    is_corrected: Callable[[Facts, Finding], bool] = lambda facts, finding: False
     get_declaration: Callable[[Config, Finding], str | None] = lambda config, finding: None
 
 

@@ -19,6 +19,8 @@ from functools import partial
 
 from pipeline.applications.by_position.race_damage import name_offset_race
 from pipeline.detect import mixed_epochs, visibility
+from pipeline.earlier_releases.corrections import list_corrected
+from pipeline.earlier_releases.proofs import convert_proof
 from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.affected_ranges import complete_ranges, update_ranges
@@ -29,7 +31,7 @@ from pipeline.gold.held_advice import wait_for_missed_markers, wait_for_wrong_of
 from pipeline.gold.leader_changes import add_leader_changes
 from pipeline.gold.lifecycle import Comparison, Followed, Memory
 from pipeline.gold.proofs.advice import recall_advice
-from pipeline.gold.proofs.reassessment import reassess
+from pipeline.gold.proofs.reassessment import follow_declaration, weaken_outcome
 from pipeline.gold.registry.detectors import get_class
 from pipeline.model.finding import Finding
 from pipeline.model.summary import SuppressionUsage
@@ -77,12 +79,19 @@ def follow(
     map_detectors: MapDetectors = map,
 ) -> Followed:
     """Returns the findings of this run and of earlier ones, and the proofs for the next run."""
-    # Changes the assumptions of stored findings. It puts a warning before the advice of some earlier releases.
-    memory = memory._replace(proofs=[reassess(facts, proof) for proof in memory.proofs])
+    # Takes from the proofs of pasted texts all that could allow an abort.
+    proofs = list(map(weaken_outcome, memory.proofs))
+    # These two change the assumptions of stored findings. The first can also put a warning before their advice.
+    proofs = [convert_proof(facts, proof) for proof in proofs]
+    proofs = [follow_declaration(facts, proof) for proof in proofs]
+    memory = memory._replace(proofs=proofs)
     comparison = Comparison(facts, unmet_needs, memory, run_id)
     findings = detect(comparison.recall_facts(), unmet_needs, map_detectors)
-    # Sets the statuses. It adds the earlier findings, and new ones for hangs that got the wrong marker.
-    followed = comparison.follow(findings, partial(_complete, facts))
+    # Sets the statuses. It adds the earlier findings, and new ones for hangs that got the wrong marker. It ends
+    # the false findings of earlier releases.
+    followed = comparison.follow(
+        findings, partial(_complete, facts), partial(list_corrected, unmet_needs)
+    )
     # Replaces the steps that are safe only if this run has seen the fault itself.
     findings = [
         replace(row, advice=recall_advice(proof))

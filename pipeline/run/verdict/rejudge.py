@@ -21,12 +21,12 @@ from pipeline.bronze.coverage.doubts import (
     store_doubts,
 )
 from pipeline.bronze.ingest import redaction
+from pipeline.earlier_releases.summaries import add_gate_facts, are_findings_intact
 from pipeline.gate.policy import suppress
 from pipeline.gold import finding_lists
 from pipeline.gold import findings as finding_rows
 from pipeline.gold.figures import read_figures, store_figures
 from pipeline.model.credentials import sanitise_command_line
-from pipeline.model.earlier_formats import add_gate_facts, are_findings_intact
 from pipeline.model.errors import LostTable, OutputChanged, UsageError
 from pipeline.model.finding import Finding
 from pipeline.model.summary import Summary, SuppressionUsage, parse_summary

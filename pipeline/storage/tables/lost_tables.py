@@ -9,7 +9,7 @@ import json
 from collections.abc import Callable, Iterator
 from functools import cache
 
-from pipeline.model.earlier_formats import SHARED_FOLDERS
+from pipeline.earlier_releases.layouts import SHARED_FOLDERS
 from pipeline.model.summary import parse_summary
 from pipeline.storage import commits, store
 from pipeline.storage.parquet import RUN

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from itertools import repeat
 from typing import Any
 
-from pipeline.model.earlier_formats import SHARED_FOLDERS
+from pipeline.earlier_releases.layouts import SHARED_FOLDERS
 from pipeline.storage import commits, data_files, parquet, store, threads
 from pipeline.storage.arrow import build_arrow_schema, to_arrow
 from pipeline.storage.commits import DataFile

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Literal
 
-from pipeline.model.earlier_formats import find_named_partitions
+from pipeline.earlier_releases.sentences import find_named_partitions
 from pipeline.model.redpanda import NO_OWNER_ON_REDPANDA, is_redpanda
 from pipeline.wire.errors import WireError
 from schemas.codes import INTERNAL_TOPICS, TWO_PHASE_TIMEOUT_MS

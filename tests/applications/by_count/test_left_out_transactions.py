@@ -15,8 +15,8 @@ from pipeline.applications.by_count.counting.balance import (
 from pipeline.applications.by_count.counting.earlier_aborts import choose_abort
 from pipeline.applications.by_count.counting.imbalances import leaves_out_transactions
 from pipeline.applications.by_count.counting.transactions import PartitionInput
+from pipeline.earlier_releases.proofs import convert_proof
 from pipeline.gold.proofs.proof import Proof
-from pipeline.gold.proofs.reassessment import reassess
 from pipeline.gold.proofs.renewal import add_ranges
 from pipeline.report.examples import list_affected, list_fields
 from pipeline.report.record_counts import format_records
@@ -124,8 +124,8 @@ PROOF = Proof(
 
 
 def test_the_count_of_an_earlier_release_is_a_lower_bound():
-    assert reassess(None, PROOF) == PROOF
-    assert reassess(None, PROOF.with_finding(is_lower_bound=None)).finding.is_lower_bound
+    assert convert_proof(None, PROOF) == PROOF
+    assert convert_proof(None, PROOF.with_finding(is_lower_bound=None)).finding.is_lower_bound
 
 
 def test_a_count_is_a_lower_bound_if_an_earlier_run_adds_ranges():

@@ -8,6 +8,7 @@ import pytest
 import kafka_transaction_audit as kta
 from pipeline.applications.by_position.spark_checkpoint import DETECTOR
 from pipeline.applications.by_position.spark_jobs.job_positions import locate_jobs
+from pipeline.earlier_releases import corrections
 from pipeline.gold.findings import run_detector
 from pipeline.model.advice import Advice
 from pipeline.model.assumptions import Assumption
@@ -152,7 +153,7 @@ def test_a_stable_offset_that_was_taken_for_the_end_is_corrected(
     (entry,) = (entry for entry in audit.config.applications if name_job(entry.name) == job)
     stored = replace(findings["lowered"], group_id=entry.name, topic=JOBS[job][0])
     stored = replace(stored, advice=Advice(advice or stored.advice))
-    assert DETECTOR.lifecycle.is_corrected(audit, stored) == is_corrected
+    assert corrections.is_corrected(audit, stored) == is_corrected
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from pipeline.bronze.coverage.doubts import DoubtKind
 from pipeline.gate.policy import is_failing
 from pipeline.gate.unproven import list_unproven_doubts
 from pipeline.gold.proofs.proof import InputKind
-from pipeline.gold.proofs.reassessment import reassess
+from pipeline.gold.proofs.reassessment import weaken_outcome
 from pipeline.gold.registry.extents import list_doubts
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import CRITICAL, INFO, MAJOR, PROVEN, PROVEN_IF_COMPLETE, Finding
@@ -119,17 +119,17 @@ def stored():
 
 
 def test_the_stored_hang_of_a_text_never_speaks_for_an_abort(stored):
-    audit, proofs = stored
+    _, proofs = stored
     (hang,) = (proof for proof in proofs if proof.finding.code == "hanging_transaction")
     assert hang.finding.assumes == (Assumption.TEXT_REACHES_END,)
     assert "--start-offset" not in str(hang.finding.advice)
     assert hang.input_kind == InputKind.DUMP
     assert not hang.is_lasting
-    assert reassess(audit, hang).outcome is None
+    assert weaken_outcome(hang).outcome is None
     earlier = replace(
         hang, input_kind=InputKind.TEXT, outcome=hang.outcome._replace(basis=Basis.LOST_COMMIT)
     )
-    assert reassess(audit, earlier).outcome.basis is Basis.SIGNS_OF_LOST_COMMIT
+    assert weaken_outcome(earlier).outcome.basis is Basis.SIGNS_OF_LOST_COMMIT
     zombies = [proof for proof in proofs if proof.finding.code == "zombie_write"]
     assert [(proof.finding.certainty, proof.is_lasting) for proof in zombies] == [
         (PROVEN, True)

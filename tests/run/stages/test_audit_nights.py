@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from pyspark.sql import SparkSession
 
-from pipeline.model.earlier_formats import SEGMENT_CACHE
+from pipeline.earlier_releases.layouts import SEGMENT_CACHE
 from schemas import applications, streams
 from tests.detect.small import HOUR_MS, late_write
 from tests.reliability import kills

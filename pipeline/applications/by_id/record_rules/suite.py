@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pipeline.model.earlier_formats import has_only_sets, may_hide_differences
+from pipeline.earlier_releases.summaries import has_only_sets, may_hide_differences
 from pipeline.model.text import format_count, plural
 from pipeline.settings.record_rules import (
     Comparison,

@@ -13,8 +13,8 @@ from pipeline.bronze.inputs.fetch_notes import (
     describe_lagging_replicas,
 )
 from pipeline.bronze.inputs.inventory import Plan
+from pipeline.earlier_releases.sentences import count_lagging_replicas
 from pipeline.model.advice import USE_TOPIC_SCOPE
-from pipeline.model.earlier_formats import count_lagging_replicas
 from pipeline.model.summary import FetchCoverage
 from pipeline.model.text import format_count, join_first, plural, sanitise
 from pipeline.settings.patterns import fits

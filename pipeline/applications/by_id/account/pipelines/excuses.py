@@ -10,12 +10,12 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.by_id.account import ranges
 from pipeline.applications.by_id.account.overlay import Zone, overlay
-from pipeline.applications.by_id.account.tables.stored_causes import has_losses_by_highest_version
 from pipeline.applications.by_id.match.due.due_offsets import PipelineWindows
 from pipeline.applications.by_id.match.upserts.newest_records import ENDS_ROW
 from pipeline.applications.by_id.match.upserts.upsert_totals import names_log_position
 from pipeline.applications.by_id.match.upserts.upserts import list_unapplied
 from pipeline.applications.by_id.read.topics.logs import Log
+from pipeline.earlier_releases.stored_causes import has_losses_by_highest_version
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.tables.kept_rows import keep_rows
 from pipeline.storage.tables.spark_reader import make_local_frame

@@ -14,10 +14,6 @@ from pipeline.applications.by_id.account.results.compared_ranges import add_rang
 from pipeline.applications.by_id.account.results.input_counts import InputCounter, InputTally
 from pipeline.applications.by_id.account.results.output_counts import count_outputs
 from pipeline.applications.by_id.account.tables.older_rows import OlderRows
-from pipeline.applications.by_id.account.tables.stored_causes import (
-    CAUSE_VERSION,
-    has_outdated_causes,
-)
 from pipeline.applications.by_id.account.tables.table_zones import TableZones, divide_log
 from pipeline.applications.by_id.fates import (
     ComparisonSign,
@@ -32,6 +28,7 @@ from pipeline.applications.by_id.read.tables.tables import find_written_ms
 from pipeline.applications.by_id.read.topics.logs import Log, PipelineLogs
 from pipeline.applications.by_id.request import LogWindow
 from pipeline.bronze.inputs.spark_checkpoint import SparkCheckpoint
+from pipeline.earlier_releases.stored_causes import CAUSE_VERSION, has_outdated_causes
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition
 from pipeline.replay.log_coverage import ALWAYS

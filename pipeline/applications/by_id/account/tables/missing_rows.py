@@ -26,11 +26,6 @@ from pyspark.sql import functions as F
 from pipeline.applications.by_id.account import ranges
 from pipeline.applications.by_id.account.overlay import Zone, make_zones, overlay
 from pipeline.applications.by_id.account.pipelines.judgement import PipelineJudgement
-from pipeline.applications.by_id.account.tables.stored_causes import (
-    has_outdated_causes,
-    list_overlooked,
-    make_guess_pattern,
-)
 from pipeline.applications.by_id.account.tables.table_zones import TableZones, divide_log
 from pipeline.applications.by_id.fates import InputFate, RecordFault
 from pipeline.applications.by_id.match.comparison import compare
@@ -46,6 +41,11 @@ from pipeline.applications.by_id.read.tables.table_history import (
     read_history,
 )
 from pipeline.applications.by_id.read.tables.tables import WrongTable, hash_rows
+from pipeline.earlier_releases.stored_causes import (
+    has_outdated_causes,
+    list_overlooked,
+    make_guess_pattern,
+)
 from pipeline.model.keys import Partition
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.tables.kept_rows import keep_records

@@ -15,10 +15,6 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.applications.by_id.account.pipelines.judgement import PipelineJudgement
-from pipeline.applications.by_id.account.tables.stored_causes import (
-    has_outdated_causes,
-    is_replacement_refuted,
-)
 from pipeline.applications.by_id.fates import RecordFault
 from pipeline.applications.by_id.match.comparison import compare
 from pipeline.applications.by_id.match.due.due_offsets import PipelineWindows
@@ -29,6 +25,7 @@ from pipeline.applications.by_id.read.tables.table_history import (
     read_history,
 )
 from pipeline.applications.by_id.read.tables.tables import WrongTable, hash_rows
+from pipeline.earlier_releases.stored_causes import has_outdated_causes, is_replacement_refuted
 from pipeline.model.delivery import Delivery
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.tables.kept_rows import keep_rows
