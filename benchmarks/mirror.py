@@ -16,7 +16,7 @@ import time
 from array import array
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack, closing, suppress
-from itertools import chain, islice
+from itertools import batched, chain
 from pathlib import Path
 
 import psutil
@@ -43,8 +43,8 @@ def write_topic(bootstrap: str, topic: str, records: int, *, has_faults: bool) -
     lost, restart = count // 4, count // 2
     faulty = range(lost), range(lost + 1, restart), range(restart - _REPEATED, count)
     for partition in range(PARTITIONS):
-        numbers = chain(*faulty) if has_faults else iter(range(count))
-        while of_transaction := list(islice(numbers, _RECORDS_PER_TRANSACTION)):
+        numbers = chain(*faulty) if has_faults else range(count)
+        for of_transaction in batched(numbers, _RECORDS_PER_TRANSACTION, strict=False):
             producer.begin_transaction()
             for number in of_transaction:
                 key = b"order-%d" % number

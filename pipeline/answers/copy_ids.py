@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cached_property, partial
-from itertools import islice
+from itertools import batched
 from typing import Any
 
 import pyarrow as pa
@@ -52,8 +52,8 @@ class CopyIds:
         """Yields the ids that commit offsets of a group, a piece at a time."""
         commits = self._plan_commits(["producer_id", "group_id"], group_id=[group])
         pairs = _name_committers(self._plan_owners(), commits.pieces())
-        while names := [name for name, _ in islice(pairs, _ROUND_PRODUCERS)]:
-            yield names
+        for some in batched(pairs, _ROUND_PRODUCERS, strict=False):
+            yield [name for name, _ in some]
 
     @cached_property
     def connect_groups(self) -> frozenset[str]:
@@ -130,7 +130,7 @@ def _sample_committers(
 def _name_committers(owners: Scan, commits: Iterator[pa.Table]) -> Iterator[tuple[str, str]]:
     """Yields the transactional id and the group of commits. A pair may come several times."""
     rows = (row for piece in commits for row in _list_distinct(piece))
-    while pairs := set(islice(rows, _ROUND_PRODUCERS)):
+    for pairs in map(set, batched(rows, _ROUND_PRODUCERS, strict=False)):
         only = {**owners.search.only, "producer_id": {producer_id for producer_id, _ in pairs}}
         ids = dict(zip(*owners.replace_conditions(only, None).read().to_pydict().values()))
         yield from ((ids[number], group) for number, group in pairs if number in ids)

@@ -1,7 +1,12 @@
 """Describes how far each log was read, which decides whether a missing record is evidence.
 
 An absence counts only where the file that would hold it was read to a point provably later than the event. Every rule
-that reports a missing record uses the tuples of this module.
+that reports a missing record uses the tuples of this module:
+
+    Coverage                    all logs of a run, with the `Tolerances` of its settings
+        PartitionCoverage       a data partition, with its `ProducerState`, `EarlierEnd` and `PartitionVisit`
+        CoordinatorCoverage     a partition of `__transaction_state`, or all of them
+    CoordinatorLog              what the replay of such a partition needs, before its coverage is known
 """
 
 from __future__ import annotations
@@ -140,33 +145,45 @@ class PartitionVisit(NamedTuple):
 
 
 class PartitionCoverage(NamedTuple):
-    """The replica that stands for a data partition.
+    """The replica that stands for a data partition. A time that is not known is `NEVER`.
 
-    Attributes:
-        history_start_offset: Retention, cleaning or damage cut the history below it, which is therefore not judged.
-        read_until_ms: The latest time that a broker stamped in it; `ALWAYS` for a copy of one instant.
-        is_one_instant: All brokers were stopped cleanly before the copy, and its broker was among the last.
+    For example, a running broker is copied at 12:00. The last marker of a quiet partition is of 09:00, and its broker
+    has stamped another log at 11:59. Then `read_until_ms` is 09:00, and `broker_until_ms` is 11:59. If the user says
+    that the copy began at 12:00, and the replica is shown to be in sync, `copied_ms` is 12:00. Only that last time
+    proves that a marker of 10:00 is missing.
+
+    Which replica it is:
         is_copied: The copy has a replica of the partition.
-        is_crash_image: Its broker died, whereas other brokers of the copy were stopped cleanly.
-        stamps: Times from the other logs of its broker, if that was stopped cleanly so that all its logs end together.
-        may_end_early: The copy may lack the end of the log, so a late copy proves nothing.
-        broker_until_ms: The newest time in any log of its broker.
-        earlier: Where it ended in an earlier copy, if that is known.
-        quiet_since_ms: Its newest time by any clock, where a checkpoint shows that all of it was written before the
-            copied logs of the coordinators end; else None.
-        copied_ms: A replica that was current at this time was copied after it, so it counts as read until then.
         is_current: A copied replica is shown to have been in sync when the copy was taken.
-        seen_ms: The log was probably copied after this time. That is enough for a doubt, but not for a finding.
+        may_be_former_leader: It was fetched from a leader that its followers did not confirm afterwards.
+        is_text: It was read from a dump text, which does not show where it was cut or when it was made.
+
+    Where it begins:
+        history_start_offset: Retention, cleaning or damage cut the history below it, which is therefore not judged.
         unbroken_offset: The files hold every batch from here on, also below the log start.
         state: Its newest producer snapshot, if its history is cut.
+        gaps: The offsets that the copy has lost before its last batch (`next_marker.py`).
+
+    Whether the copy has its end:
+        is_one_instant: All brokers were stopped cleanly before the copy, and its broker was among the last.
+        is_crash_image: Its broker died, whereas other brokers of the copy were stopped cleanly.
+        may_end_early: The copy may lack the end of the log, so a late copy proves nothing.
         is_end_lost: The log went on after the last batch that was read, and that part is damaged or missing.
         open_at_stop: If so, the first offsets of the transactions that were read whole, and that its producer
             snapshot held open when the whole cluster was stopped.
-        is_text: It was read from a dump text, which does not show where it was cut or when it was made.
+        earlier: Where it ended in an earlier copy, if that is known.
+        visit: What the running cluster said about it during a fetch.
         follows_noted_ends: A fetch took its end from its current leader, after it had noted those of the coordinators.
+
+    Until when it was read:
+        read_until_ms: The latest time that a broker stamped in it; `ALWAYS` for a copy of one instant.
+        copied_ms: A replica that was current at this time was copied after it, so it counts as read until then.
+        seen_ms: The log was probably copied after this time. That is enough for a doubt, but not for a finding.
+        broker_until_ms: The newest time in any log of its broker.
+        stamps: Times from the other logs of its broker, if that was stopped cleanly so that all its logs end together.
+        quiet_since_ms: Its newest time by any clock, where a checkpoint shows that all of it was written before the
+            copied logs of the coordinators end; else None.
         has_one_clock: The cluster has a single broker, which is therefore the leader and every coordinator.
-        may_be_former_leader: It was fetched from a leader that its followers did not confirm afterwards.
-        gaps: The offsets that the copy has lost before its last batch (`next_marker.py`).
     """
 
     history_start_offset: int

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
-from itertools import islice
+from itertools import batched
 from typing import Any
 
 import pyarrow as pa
@@ -101,5 +101,5 @@ def make_hash_key() -> bytes:
 
 def batch_rows(rows: Iterator[tuple[Any, ...]], schema: pa.Schema) -> Iterator[pa.RecordBatch]:
     """Converts any number of rows to Arrow in bounded memory."""
-    while next_rows := list(islice(rows, _ROWS_PER_BATCH)):
+    for next_rows in batched(rows, _ROWS_PER_BATCH, strict=False):
         yield from to_arrow(next_rows, schema).to_batches()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from itertools import islice
+from itertools import batched
 
 from pipeline.bronze.ingest.entry import EntryRows, Row, build_unreadable_row, list_details
 from pipeline.bronze.ingest.tasks import Task
@@ -50,7 +50,7 @@ def read_abort_list_rows(task: Task) -> Iterator[EntryRows]:
         if response.last_offset >= task.stored_offset
         for row in _describe_response(task, response)
     )
-    while some := list(islice(rows, _ROWS_AT_ONCE)):
+    for some in batched(rows, _ROWS_AT_ONCE, strict=False):
         yield list_details(task, "sidecar", some)
 
 

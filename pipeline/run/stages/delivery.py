@@ -29,6 +29,7 @@ from pipeline.applications.by_id.account.pipelines.trials import (
     add_doubts,
     find_failed_trials,
 )
+from pipeline.applications.by_id.account.pipelines.wrong_declarations import require_match
 from pipeline.applications.by_id.account.results.input_counts import InputCounter
 from pipeline.applications.by_id.account.results.rows import (
     FaultCounts,
@@ -306,7 +307,7 @@ class _Stage:
         judgement.unexcused_counts = unexcused.counts if unexcused else {}
         missing = explain_missing_rows(self._run, judgement, result, self._hash_key)
         try:
-            judgement.require_match()
+            require_match(judgement)
         except NotComparable:
             # A table that once had the rows is the right one.
             if missing is None or not missing.has_removed_rows():

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import chain, islice, pairwise
+from itertools import batched, chain, islice, pairwise
 from operator import attrgetter
 from typing import Any
 
@@ -116,8 +116,7 @@ class CoordinatorReplay:
         return row_numbers[~is_settled], steps, transactions
 
     def finish(self) -> Iterator[TableRows]:
-        replays = iter(self._replays.items())
-        while some := list(islice(replays, _IDS_AT_ONCE)):
+        for some in batched(self._replays.items(), _IDS_AT_ONCE, strict=False):
             transactions: list[tuple[str, Transaction]] = []
             owners: list[tuple[str, IdOwner]] = []
             for transactional_id, replay in some:

@@ -1,7 +1,15 @@
 """Decides which batch lines belong to the dumped log, and where lines are missing between them.
 
-A batch's position and size say where the next one begins. A line that does not begin there is part of a payload if a
-later line does. Otherwise lines were removed before it.
+A batch's position and size say where the next one begins. But a record's value can hold text that looks like a batch
+line, and people cut lines out of a dump. For example:
+
+    line   position   size
+    1      0          100
+    2      5000       70      It does not begin at 100, but line 3 does. So it is text from a value, and is ignored.
+    3      100        100
+    4      400        100     No later line begins at 200. So lines were removed, and 200 to 399 is a `Hole`.
+
+Only a later line tells these two cases apart, so each line waits in a short queue before the section gets its batch.
 """
 
 from __future__ import annotations
@@ -15,9 +23,10 @@ from pipeline.wire.dump_text.batch import continues
 from pipeline.wire.dump_text.keyed import Entry
 from pipeline.wire.dump_text.section import EDITED, Hole, NotRead, Section
 
-_MAX_QUOTED = 64
-"""How many batches back the predecessor of a real batch is searched."""
-_MAX_HELD_ENTRIES = 10_000
+_MAX_WAITING_BATCHES = 64
+"""So many batch lines in one value are recognised as text."""
+_MAX_WAITING_ENTRIES = 10_000
+"""With more decoded records in the queue, only the newest batch waits. That bounds the memory."""
 
 
 class PrintedBatch(NamedTuple):
@@ -39,45 +48,60 @@ class BatchChain:
     """Adds batches to a section once no later line can refute them. `is_at_start` expects the first at position 0."""
 
     def __init__(self, section: Section, *, is_at_start: bool) -> None:
+        self._waiting: deque[PrintedBatch] = deque()
+        self._waiting_entry_count = 0
+        self._writer = _SectionWriter(section, is_at_start=is_at_start)
+
+    def add(self, printed: PrintedBatch) -> None:
+        if self._waiting and not continues(self._waiting[-1].batch, printed.batch):
+            self._drop_lines_of_payload(printed.batch)
+        self._waiting.append(printed)
+        self._waiting_entry_count += len(printed.entries)
+        while self._is_queue_full:
+            self._write_oldest()
+
+    def finish(self) -> None:
+        while self._waiting:
+            self._write_oldest()
+        self._writer.end_undecoded()
+
+    @property
+    def _is_queue_full(self) -> bool:
+        has_room = self._waiting_entry_count < _MAX_WAITING_ENTRIES
+        return len(self._waiting) > (_MAX_WAITING_BATCHES if has_room else 1)
+
+    def _drop_lines_of_payload(self, batch: Batch) -> None:
+        """If a batch continues a waiting one, all lines between the two are text from a value."""
+        if not batch.size_bytes:
+            return
+        for count, before in enumerate(reversed(self._waiting)):
+            if continues(before.batch, batch):
+                for dropped in reversed([self._waiting.pop() for _ in range(count)]):
+                    self._waiting_entry_count -= len(dropped.entries)
+                    self._writer.note_edit(dropped, "is part of a payload and was ignored")
+                return
+
+    def _write_oldest(self) -> None:
+        printed = self._waiting.popleft()
+        self._waiting_entry_count -= len(printed.entries)
+        self._writer.write(printed, self._waiting[0].batch if self._waiting else None)
+
+
+class _SectionWriter:
+    """Adds batches to a section in their order, with a hole for each missing line and each run of undecoded batches."""
+
+    def __init__(self, section: Section, *, is_at_start: bool) -> None:
         self._section = section
         self._is_at_start = is_at_start
-        self._pending: deque[PrintedBatch] = deque()
-        self._entry_count = 0
         self._last: PrintedBatch | None = None
         self._undecoded: Hole | None = None
 
-    def add(self, printed: PrintedBatch) -> None:
-        pending = self._pending
-        if pending and not continues(pending[-1].batch, printed.batch):
-            self._drop_quoted(printed.batch)
-        pending.append(printed)
-        self._entry_count += len(printed.entries)
-        while len(pending) > (_MAX_QUOTED if self._entry_count < _MAX_HELD_ENTRIES else 1):
-            self._settle_oldest()
-
-    def finish(self) -> None:
-        while self._pending:
-            self._settle_oldest()
-        self._end_undecoded()
-
-    def _drop_quoted(self, batch: Batch) -> None:
-        if not batch.size_bytes:
-            return
-        for count, before in enumerate(reversed(self._pending)):
-            if continues(before.batch, batch):
-                for quoted in reversed([self._pending.pop() for _ in range(count)]):
-                    self._entry_count -= len(quoted.entries)
-                    self._refuse(quoted, "is part of a payload and was ignored")
-                return
-
-    def _refuse(self, printed: PrintedBatch, why: str) -> None:
+    def note_edit(self, printed: PrintedBatch, why: str) -> None:
         detail = f"the batch line for offset {printed.batch.base_offset} {why}"
         self._section.note(printed.place, EDITED, detail)
         self._section.needs_context = True
 
-    def _settle_oldest(self) -> None:
-        printed = self._pending.popleft()
-        self._entry_count -= len(printed.entries)
+    def write(self, printed: PrintedBatch, next_batch: Batch | None) -> None:
         batch = printed.batch
         section = self._section
         last = self._last
@@ -87,17 +111,17 @@ class BatchChain:
                     Hole(0, batch.position, None, batch.base_offset, printed.place.line)
                 )
         elif batch.base_offset <= last.batch.last_offset:
-            self._refuse(printed, "is out of order and was ignored")
+            self.note_edit(printed, "is out of order and was ignored")
             return
         elif not continues(last.batch, batch):
             self._note_jump(last, printed)
-        if not batch.size_bytes and self._pending:  # Older releases do not print it.
-            gap = self._pending[0].batch.position - batch.position
+        if not batch.size_bytes and next_batch:  # Older releases of Kafka do not print it.
+            gap = next_batch.position - batch.position
             batch = batch._replace(size_bytes=gap) if 0 < gap < 1 << 31 else batch
         if printed.lacks_entries:
             self._extend_undecoded(batch, printed.place.line)
         elif self._undecoded:
-            self._end_undecoded()
+            self.end_undecoded()
         for offset, entry in printed.entries:
             section.entries.append((len(section.batches), offset, entry))
         section.batches.append(batch)
@@ -113,9 +137,9 @@ class BatchChain:
         if is_adjacent and not (before.size_bytes and batch.position):
             return
         if last.has_open_payload:
-            self._refuse(printed, "may be part of the payload before it")
+            self.note_edit(printed, "may be part of the payload before it")
         if before.size_bytes:
-            self._end_undecoded()
+            self.end_undecoded()
             size = max(batch.position - end, 0)
             self._section.holes.append(
                 Hole(end, size, before.last_offset, batch.base_offset, printed.place.line)
@@ -128,7 +152,7 @@ class BatchChain:
             size_bytes=hole.size_bytes + batch.size_bytes, next_offset=batch.last_offset + 1
         )
 
-    def _end_undecoded(self) -> None:
+    def end_undecoded(self) -> None:
         if self._undecoded:
             self._section.holes.append(self._undecoded)
             self._undecoded = None

@@ -1,6 +1,8 @@
 """Counts the output of each transaction for an account.
 
 An account is a group with one of its declarations, whose outputs alone count, or a group with all that it writes.
+For example, the group `billing` is declared with the output `invoices`. One of its transactions writes 5 invoices and
+2 records to `audit-log`. Its output is 5 for the declared account, and 7 for the account `UNDECLARED`.
 """
 
 from __future__ import annotations
@@ -48,7 +50,17 @@ ACCOUNT_VIEWS = {
 }
 """Views for a query with the inputs `ACCOUNTS` and the source `group_txn`, which is `transactions.TRANSACTIONS`.
 
-`account_txn` has each transaction once for each account of its group, with the output that counts there.
+`account_txn` has each transaction once for each account of its group, with the output that counts there. That is
+`output_records`. If it cannot be trusted, `output_reason` says why. The two are made of these columns:
+
+    from            column              meaning
+    `group_txn`     own_records         all records that the transaction wrote, if that is known
+                    ledger_reason       why the ledger does not know that
+                    group_count         the groups whose offsets it holds. Null if it has no row in the ledger.
+                    link                how its rows were found. `coordinator` means by the coordinator's log.
+    `written`       records             its records in the outputs of the account
+                    written_reason      why that number is not exact
+    `accounts`      number              `UNDECLARED`, or which declaration the account is for
 """
 
 

@@ -26,26 +26,8 @@ class Begun(NamedTuple):
     partition: int = 0
 
 
-CASES = {
-    "ended during the copy": (
-        "in_flight",
-        [Begun(MATCHED_OFFSET, 100), Begun(20, 500), Begun(30, 600)],
-        500,
-    ),
-    "an epoch for each": ("in_flight", [Begun(20, 120, epoch=EPOCH - 1), Begun(30, 500)], 500),
-    "its start is compacted": ("in_flight", [Begun(20, 900, has_start=False)], MARKER_MS),
-    "its start was not copied": ("in_flight", [Begun(MATCHED_OFFSET, 100)], MARKER_MS),
-    "hanging": ("not_in_transaction", [Begun(20, 900)], MARKER_MS),
-    "running, after one in another partition": (
-        "open",
-        [Begun(20, 200, partition=1), Begun(30, 600)],
-        600,
-    ),
-}
-
-
-@pytest.mark.parametrize(("judgement", "begun", "expected_ms"), CASES.values(), ids=CASES)
-def test_an_open_transaction_has_its_own_start(spark, judgement, begun, expected_ms):
+def date_open_transaction(spark, judgement, *begun):
+    """Returns since when the transaction after the marker counts as open. `judgement` is that of the replay."""
     partition_txn = f"""(
         SELECT 0 AS copy, 1 AS replica_id, 'out' AS topic, 0 AS partition, 1 AS producer_id, {EPOCH} AS min_epoch,
             0 AS coordinator_partition, true AS is_transactional, '{judgement}' AS judgement, 1 AS record_count, *
@@ -57,4 +39,35 @@ def test_an_open_transaction_has_its_own_start(spark, judgement, begun, expected
         FROM VALUES {", ".join(str(tuple(own)) for own in begun)}
             AS txn(first_step_offset, start_ms, producer_epoch, has_start, partition))"""
     (row,) = run_steps(spark, _OPEN, partition_txn=partition_txn, transaction=transaction)
-    assert row.time_ms == expected_ms
+    return row.time_ms
+
+
+def test_one_that_ended_during_the_copy_is_the_first_after_the_matched_one(spark):
+    matched = Begun(MATCHED_OFFSET, start_ms=100)
+    own, later = Begun(offset=20, start_ms=500), Begun(offset=30, start_ms=600)
+    assert date_open_transaction(spark, "in_flight", matched, own, later) == own.start_ms
+
+
+def test_a_transaction_of_an_older_epoch_is_another_one(spark):
+    older, own = Begun(offset=20, start_ms=120, epoch=EPOCH - 1), Begun(offset=30, start_ms=500)
+    assert date_open_transaction(spark, "in_flight", older, own) == own.start_ms
+
+
+def test_a_running_transaction_must_list_the_partition(spark):
+    elsewhere, own = Begun(offset=20, start_ms=200, partition=1), Begun(offset=30, start_ms=600)
+    assert date_open_transaction(spark, "open", elsewhere, own) == own.start_ms
+
+
+def test_the_marker_dates_it_if_its_start_is_compacted(spark):
+    own = Begun(offset=20, start_ms=900, has_start=False)
+    assert date_open_transaction(spark, "in_flight", own) == MARKER_MS
+
+
+def test_the_marker_dates_it_if_its_start_was_not_copied(spark):
+    matched = Begun(MATCHED_OFFSET, start_ms=100)
+    assert date_open_transaction(spark, "in_flight", matched) == MARKER_MS
+
+
+def test_a_later_transaction_does_not_date_hanging_records(spark):
+    later = Begun(offset=20, start_ms=900)
+    assert date_open_transaction(spark, "not_in_transaction", later) == MARKER_MS

@@ -36,8 +36,8 @@ from schemas.gold import Effect
 _ALL = range(2**62)
 _RARELY_SHARED = 10
 """An id still identifies an event if at most one input record in so many repeats one."""
-_LACKS_OUTPUT: tuple[Fate, ...] = RecordFault.LOST, InputFate.MAYBE_REMOVED, InputFate.BEFORE_START
-_NOT_ARRIVED = *_LACKS_OUTPUT, InputFate.AMBIGUOUS, InputFate.DROPPED
+LACKS_OUTPUT: tuple[Fate, ...] = RecordFault.LOST, InputFate.MAYBE_REMOVED, InputFate.BEFORE_START
+_NOT_ARRIVED = *LACKS_OUTPUT, InputFate.AMBIGUOUS, InputFate.DROPPED
 _KEEP_OUTPUT = (
     "If compaction or retention removed them, set the topic's min.compaction.lag.ms or retention.ms to more than the "
     "time between two audits"
@@ -140,8 +140,11 @@ class PipelineJudgement:
 
     def count(self, fate: Fate, key: Partition | None = None) -> int:
         """Counts the records of an input partition, or of the whole pipeline."""
-        totals = self._of_inputs[fate, key] if key else self._totals[fate]
-        return sum(total.record_count for total in totals)
+        return sum(total.record_count for total in self.list_totals(fate, key))
+
+    def list_totals(self, fate: Fate, key: Partition | None = None) -> Sequence[Total]:
+        """Returns those of an input partition, or of the whole pipeline."""
+        return self._of_inputs[fate, key] if key else self._totals[fate]
 
     def count_arrived(self, key: Partition | None = None) -> int:
         return self.count(InputFate.DUE, key) - sum(self.count(fate, key) for fate in _NOT_ARRIVED)
@@ -205,7 +208,7 @@ class PipelineJudgement:
 
     def find_output_starts(self) -> dict[Partition, int]:
         """Returns from where the outputs are still complete, if removed records may explain missing ones."""
-        if not any(map(self.count, _LACKS_OUTPUT)):
+        if not any(map(self.count, LACKS_OUTPUT)):
             return {}
         return {
             total.key: total.last_offset + 1
@@ -407,7 +410,7 @@ class PipelineJudgement:
         return are_ids_shared(self.count(ComparisonSign.SHARED_ID), input_count)
 
     @property
-    def _has_ever_matched(self) -> bool:
+    def has_ever_matched(self) -> bool:
         rows = self._earlier.all_inputs if self.windows.tables else self._earlier.inputs
         return any(
             row.arrived_count or row.removed_count or row.topic_generation for row in rows.values()
@@ -494,7 +497,7 @@ class PipelineJudgement:
         assert windows.offsets
         # The rows of an earlier topic of the same name make all records look repeated.
         is_suspect = not windows.has_topic_column or (
-            not self._has_ever_matched
+            not self.has_ever_matched
             and self.count(RecordFault.REPEATED) >= self.count(InputFate.DUE) > 0
         )
         signs = [
@@ -529,117 +532,6 @@ class PipelineJudgement:
         if self._entry.upserts and self._earlier.recreated_topics:
             return has_faults or any(former.skipped_end for former in self.windows.formers.values())
         return has_faults and self._earlier.has_truncated_input
-
-    def require_match(self) -> None:
-        """If not one record has ever arrived, a wrong declaration is more likely than the loss of all.
-
-        Raises:
-            NotComparable
-        """
-        self._require_each_topic()
-        is_wrong = self._has_other_ids if self._entry.compares_ids else self._has_other_offsets
-        if self._has_ever_matched or RecordFault.LOST in self._unproven:
-            return
-        if is_wrong():
-            raise NotComparable(
-                DeliveryObstacle.NO_MATCH,
-                f"none of the records that it has passed is in {self._entry.output_name}. Check that this is its output"
-                + (", and that by names the same id on both sides" if self._entry.by else ""),
-            )
-        if self._may_be_shorter_topic():
-            raise NotComparable(
-                DeliveryObstacle.NO_MATCH,
-                f"{self._entry.output_name} lacks the newest due records of every partition. They may be lost, or "
-                "this is the table of another topic. If it is the right table, name its column for the topic with the "
-                "setting topic, or audit again after the pipeline has written more rows",
-            )
-
-    def _require_each_topic(self) -> None:
-        """A connector often reads several topics, and writes a table for each."""
-        entry = self._entry
-        topics = {log.topic for log in self.windows.inputs}
-        has_plain_start = any(
-            row.started_by is None and row.moved_from is not None
-            for row in self.windows.timeline.progress.values()
-        )
-        if not (entry.starts == "earliest" or has_plain_start) or entry.inputs or len(topics) == 1:
-            return
-        matched = {
-            log.topic for log in self.windows.inputs if self.find_first_row(log.key) is not None
-        }
-        matched |= {key.topic for key, row in self._earlier.all_inputs.items() if row.arrived_count}
-        if unmatched := {total.topic for total in self._totals[RecordFault.LOST]} - matched:
-            raise NotComparable(
-                DeliveryObstacle.NO_MATCH,
-                f"no record of {min(unmatched)} is in {entry.output_name}. Name the topics that go there with inputs",
-            )
-
-    def _may_be_shorter_topic(self) -> bool:
-        """Whether a table without a topic column may hold another, shorter topic, instead of having lost its end.
-
-        That is ruled out if a partition's rows reach past every loss, or have gaps only where the log has them.
-        """
-        offsets = self.windows.offsets
-        if not (offsets and self.count(RecordFault.LOST)) or self.windows.has_topic_column:
-            return False
-        if self._entry.upserts and (self.count_arrived() or not self._entry.has_offset_columns):
-            return False  # Its rows have the keys of the records.
-        if (letters := self.windows.dead_letters) and self.count(
-            RecordFault.LOST
-        ) <= letters.unmatched_count:
-            return False
-        for key, extent in offsets.extents.items():
-            if not self.count_arrived(key):
-                continue
-            lost = self._of_inputs[RecordFault.LOST, key]
-            has_gaps = extent.row_count <= extent.last_offset - extent.first_offset
-            if all(total.last_offset < extent.last_offset for total in lost) or (
-                has_gaps and all(total.first_offset > extent.last_offset for total in lost)
-            ):
-                return False
-        return True
-
-    def _has_other_offsets(self) -> bool:
-        assert self.windows.offsets
-        extents = self.windows.offsets.extents
-        inputs = self.request.inputs
-        begun = [
-            (extent, window.read)
-            for window in inputs
-            if (extent := extents.get(window.key)) and extent.first_offset < window.read.stop
-        ]
-        if self.count(RecordFault.LOST):
-            return all(extent.last_offset < read.start for extent, read in begun)
-        if self.windows.selection:
-            return False  # It may owe no row for what it has passed.
-        has_passed = any(window.due.stop > window.read.start for window in inputs)
-        return (
-            has_passed
-            and not begun
-            and self._is_idle_group
-            and self._entry.outputs_per_input.min > 0
-        )
-
-    def _has_other_ids(self) -> bool:
-        windows = self.windows
-        has_unexpected = bool(self.count(RecordFault.UNEXPECTED))
-        if self.count(ComparisonSign.DELIVERED) or not self.count(InputFate.DUE):
-            return False
-        is_cut = windows.absent or any(log.start for log in windows.inputs)
-        if not self._entry.outputs_per_input.min:
-            # A filter may have dropped all input that is left.
-            is_unclear = is_cut or self.doubt or self.count(ComparisonSign.SHARED_ID)
-            return has_unexpected and self.is_only_writer and not is_unclear
-        if is_cut and self.count(InputFate.MAYBE_REMOVED):
-            has_unexpected = False  # Retention may have left other records on each side.
-        is_odd = has_unexpected or (self._is_idle_group and not windows.timeline.is_output_cut)
-        is_lost = self.count(RecordFault.LOST) > 0 or bool(self.unexcused_counts)
-        lacks_output = is_lost or (is_odd and any(map(self.count, _LACKS_OUTPUT)))
-        return lacks_output and not self.count_arrived()
-
-    @property
-    def _is_idle_group(self) -> bool:
-        return not (self.windows.checkpoint or self.count(InputFate.PENDING))
 
     def _limit(self, total: Total) -> range:
         """Returns the offsets in which a fault is proven."""
