@@ -6,8 +6,6 @@ Kafka's `kafka-dump-log` then prints it on as many cores, with many files in eac
 A run counts only if the ledger balances and nothing above info is found.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

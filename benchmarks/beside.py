@@ -5,8 +5,6 @@ processor time and the memory mean anything here. The default input is the bundl
 the fixed cost of an audit: imports, the start of Spark, and planning.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from concurrent.futures import ProcessPoolExecutor

@@ -1,7 +1,5 @@
 """Times `blocked` beside `kafka-transactions.sh find-hanging` over all brokers, on brokers that it starts."""
 
-from __future__ import annotations
-
 import json
 import statistics
 import subprocess

@@ -1,7 +1,5 @@
 """Measures `collect` beside `cp`: `python -m benchmarks.collector --megabytes 1000 --batch-bytes 16000`."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import resource

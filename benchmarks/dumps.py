@@ -6,8 +6,6 @@
 CLUSTER comes from `benchmarks.generate`. CPU time and memory are read from /proc, so this needs Linux.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

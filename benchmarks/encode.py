@@ -4,8 +4,6 @@ One batch of each layout is built by `tests.support.builders`; its copies are pa
 numpy type, the CRC-32C of each is computed, and the layouts are merged into log order by a mask.
 """
 
-from __future__ import annotations
-
 import struct
 
 import google_crc32c

@@ -1,7 +1,5 @@
 """Measures CPU and memory of `fetch` beside `kafka-consumer-perf-test.sh` at 16 kB a batch."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Times the first and further assertions of the fixture `kafka_audit` in both scopes, on a broker that it starts."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import subprocess

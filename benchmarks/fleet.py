@@ -4,8 +4,6 @@ At scale 1 the fleet has 20 brokers, 5,000 partitions in three copies and 10^8 b
 takes 4 GB of disk. A run counts only if it finds the planted faults, and no fault of another producer.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -5,8 +5,6 @@ markers) and 0.8 million coordinator records in 4 partitions of `__transaction_s
 cleanly stopped, with every sidecar and checkpoint file. Legal by Kafka's rules unless `--plant`.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

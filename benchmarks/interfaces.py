@@ -4,8 +4,6 @@ The input is that of `benchmarks.shop`, on a real broker. The output is on a dis
 delays each request. A time counts only if the answer is right.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

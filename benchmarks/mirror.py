@@ -4,8 +4,6 @@ All read two real brokers, at full size and at a hundredth. The difference is th
 counts only if it finds the lost record and the repeated ones of each partition.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import multiprocessing

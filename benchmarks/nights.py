@@ -4,8 +4,6 @@ CLUSTER comes from `benchmarks.generate` and holds all nights together. The benc
 as the logs of a running broker do. Each night adds the same share of the first night's bytes.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -4,8 +4,6 @@ The store is SeaweedFS on this machine, behind a proxy that delays each request.
 `benchmarks.applications`. Each audit also runs with a local output, and both must give the same findings.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -4,8 +4,6 @@ Each shape of `benchmarks.ordinary_logs` is audited, and then printed by Kafka's
 The logs are healthy, so a run counts only if nothing above info is found.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Writes the healthy logs of one broker in five shapes that ordinary clusters have. The bytes never vary."""
 
-from __future__ import annotations
-
 import random
 import struct
 from collections import Counter, defaultdict

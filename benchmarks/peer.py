@@ -1,7 +1,5 @@
 """Runs Kafka's own `kafka-dump-log`, with which the audit's speed is compared."""
 
-from __future__ import annotations
-
 import math
 import subprocess
 import time

@@ -5,8 +5,6 @@ each new partition, data, Prepare*, one marker in each listed partition, Complet
 clock, a transaction of an id never before the end of the one before. Pure numpy, no files.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Plants faults into the plan of a generated cluster; each says what an audit has to find."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from benchmarks import plan

@@ -1,7 +1,5 @@
 """Measures the processor time of a process together with its JVM and its Python workers."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import psutil

@@ -1,7 +1,5 @@
 """Reads from Spark's event log how many rows the queries of an audit handle. Unlike seconds, these never vary."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

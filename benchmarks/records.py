@@ -4,8 +4,6 @@ All read the same topics of one real broker, at full size and at a hundredth. Th
 records. A round counts only if it finds the one doubled and the one lost event.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import multiprocessing

@@ -5,8 +5,6 @@ the same files in the same session; the ratios count, not the seconds. The machi
 nothing else to do.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -4,8 +4,6 @@ Both compare a CSV file of acknowledgements with a topic of one real broker, at 
 difference is the cost of the further sends. A round counts only if it finds the one repeated and the one lost send.
 """
 
-from __future__ import annotations
-
 import argparse
 import csv
 import json

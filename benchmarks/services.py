@@ -5,8 +5,6 @@ each of its member's partitions, writes four records, and commits both offsets. 
 consumes the same records. At each rebalance the partitions move on to the next member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -5,8 +5,6 @@ invoices. The records are compressed JSON with a header, the segments are small,
 gets half of the records. The first service loses one send, and repeats one invoice.
 """
 
-from __future__ import annotations
-
 import csv
 import json
 from contextlib import closing

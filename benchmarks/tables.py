@@ -6,8 +6,6 @@ its neighbour. A round counts only if the audit finds exactly this loss and this
 A second audit checks 20 small tables of that kind, where the fixed cost of each table decides.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

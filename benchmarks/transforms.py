@@ -8,8 +8,6 @@ The functions run in a session with Spark's default settings and heap. Their tim
 * `transactions` is timed again after the 4 GB of `payloads` of `benchmarks.ordinary` were added as a second disk.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import statistics

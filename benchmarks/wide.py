@@ -4,8 +4,6 @@
 faster than the dimension. A run counts only if it finds all hanging transactions, and gives no false alarm.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

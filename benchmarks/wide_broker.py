@@ -3,8 +3,6 @@
 The peers are `kafka-transactions.sh find-hanging`, and `kafka-consumer-groups.sh --describe --all-groups`.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -4,8 +4,6 @@ Three brokers hold every partition, as hard links. Each log has up to three segm
 The only faults are the hanging transactions. The bytes never vary.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

@@ -4,8 +4,6 @@ The first night reads the shape `wide` of `benchmarks.ordinary_logs`. A day late
 transaction. Then `gate` and `report` run on the output, and `kafka-dump-log` prints all logs.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import time

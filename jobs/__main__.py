@@ -1,7 +1,5 @@
 """The entry point of the process. It exits only with a documented code, and 1 always means findings."""
 
-from __future__ import annotations
-
 import gc
 import io
 import os

@@ -1,7 +1,5 @@
 """`accept`: adds problems of a finished run to a file of suppressions, and judges the run again."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Lets later runs start sooner: compiles the project, and has the JVM archive the classes of one small run."""
 
-from __future__ import annotations
-
 import compileall
 import sys
 import tempfile

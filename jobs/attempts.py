@@ -3,8 +3,6 @@
 An audit can end long before it writes anything: the cluster is down, the copy is missing, or a setting is wrong.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """`blocked`: asks a running cluster who blocks read_committed consumers. It needs no Spark and writes nothing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pipeline.answers.live.blocked import Blocked

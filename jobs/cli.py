@@ -1,7 +1,5 @@
 """The command line. It is checked completely before Spark, or anything else that is slow, is imported."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

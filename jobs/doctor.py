@@ -1,7 +1,5 @@
 """`doctor` checks what a run needs and whether a copy is complete, and says how to fix each problem."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """`explain NAME` prints a page about a detector, a known defect, a client's error or a symptom, or of the manual."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 

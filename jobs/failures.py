@@ -1,7 +1,5 @@
 """Keeps the log of a command, and turns an unforeseen error into one line for the terminal."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The command `fetch`: keeps a copy of a running cluster for a later audit. It needs no JVM."""
 
-from __future__ import annotations
-
 import json
 
 from jobs import lock

@@ -1,7 +1,5 @@
 """What `--help` says about each command. `tools.commands` makes the command reference from the same texts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

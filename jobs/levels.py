@@ -1,7 +1,5 @@
 """Says which packages each command of a clone needs. The set-up imports this before anything is installed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from enum import IntEnum

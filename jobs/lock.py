@@ -4,8 +4,6 @@ A local folder has a lock of the operating system. That lock is the open file, s
 An object store has a lease that expires (`pipeline.storage.lease`).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

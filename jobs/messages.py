@@ -1,7 +1,5 @@
 """Prints errors and warnings. It uses only the standard library, because the set-up needs it too."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

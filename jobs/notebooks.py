@@ -1,7 +1,5 @@
 """`notebooks`: copies the bundled notebooks into a folder, as files that Jupyter opens."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

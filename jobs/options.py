@@ -1,7 +1,5 @@
 """The options of the command line, in groups that commands share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -4,8 +4,6 @@ On a terminal, the line of the running stage shows how much is done, the bytes p
 A scheduler's log gets a line when a stage begins, and another for each minute that it lasts.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -10,8 +10,6 @@ that was interrupted. A set-up only adds packages, so the commands that worked b
 An environment without Spark has to stay small. So it has no pip, and Python compiles only the modules that it imports.
 """
 
-from __future__ import annotations
-
 import configparser
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """`show`: what became of a record, a partition, a producer or a group, and the details of a finding."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator, Sequence

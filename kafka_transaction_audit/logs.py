@@ -1,7 +1,5 @@
 """Reads Kafka's logs as DataFrames, without an audit."""
 
-from __future__ import annotations
-
 import inspect
 import warnings
 from collections.abc import Iterator, Mapping

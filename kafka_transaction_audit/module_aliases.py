@@ -3,8 +3,6 @@
 So a program that follows the manual runs with both.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The keyword `sent` of the fixture `kafka_audit`, which declares a test as a producer."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping
 from typing import Any

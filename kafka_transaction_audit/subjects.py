@@ -1,7 +1,5 @@
 """Chooses what to look at first in a run: the subjects of its most urgent problems, or else the busiest ones."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

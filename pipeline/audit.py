@@ -10,8 +10,6 @@ Besides tables, a stage gets the `ActiveRun`: the Spark session, the settings, a
 `schemas/` declares the tables. `tests/run/stages/test_data_flow.py` holds the comments against a real audit.
 """
 
-from __future__ import annotations
-
 from pyspark.sql import SparkSession
 
 from pipeline.applications.by_id.match.due.selection import check_conditions

@@ -1,7 +1,5 @@
 """Opens the tables of an output as SQL views."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -3,6 +3,8 @@
 The set-up imports this module before anything is installed, so PySpark is imported only inside the functions.
 """
 
+from __future__ import annotations
+
 import inspect
 import re
 import warnings

@@ -4,8 +4,6 @@ A record is readable if a `read_committed` consumer receives it. Markers and abo
 All these tables are empty if the input holds no offset commit.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from schemas.codes import OFFSETS_TOPIC

@@ -1,7 +1,5 @@
 """Bronze: what the files hold, decoded and not yet interpreted."""
 
-from __future__ import annotations
-
 from schemas.codes import STATE_CODES
 from schemas.table import ByLog, Column, OneRun, Position, Table
 

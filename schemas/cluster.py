@@ -3,8 +3,6 @@
 A fetched copy lacks that log, and has the topics, partitions and settings of the time of the fetch instead.
 """
 
-from __future__ import annotations
-
 from schemas.table import KEY_OF_INPUT, Column, OneRun, Table
 
 _RECORD = (

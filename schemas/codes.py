@@ -1,7 +1,5 @@
 """Numbers that Kafka writes, with their names."""
 
-from __future__ import annotations
-
 from enum import IntEnum, StrEnum
 
 

@@ -1,7 +1,5 @@
 """Silver: whether each input record of a declared pipeline has arrived exactly once."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from schemas.table import COSTLY_KEY, Column, OneRun, Table

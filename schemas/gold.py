@@ -1,7 +1,5 @@
 """Gold: what people act on."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from schemas.table import Column, OneRun, Table

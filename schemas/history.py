@@ -1,7 +1,5 @@
 """The table on which the history views rest. Through these, other engines read several nights as one run."""
 
-from __future__ import annotations
-
 from schemas.table import Column, OneRun, Table
 
 _BOUNDS = (

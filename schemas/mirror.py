@@ -1,7 +1,5 @@
 """The tables of the command `mirror`. An audit does not write them, so `schemas.TABLES` does not list them."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from schemas import gold

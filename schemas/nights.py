@@ -1,7 +1,5 @@
 """What an incremental audit stores for the next one."""
 
-from __future__ import annotations
-
 from schemas.table import Column, OneRun, Table
 
 PROGRESS = Table(

@@ -1,7 +1,5 @@
 """The tables that `--publish` keeps in the user's lakehouse. They belong to no output."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from schemas import gold

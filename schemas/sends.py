@@ -1,7 +1,5 @@
 """Silver: the sends of declared producers that are not in their topics."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from schemas.table import COSTLY_KEY, Column, OneRun, Table

@@ -1,7 +1,5 @@
 """Silver: what the broker, the coordinators and the cleaner did, replayed from bronze."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from schemas import applications, cluster, groups, streams, truncations

@@ -1,7 +1,5 @@
 """Silver: the changelogs of Kafka Streams applications, and the stores in their state directories."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from schemas.table import KEY_OF_INPUT, Column, OneRun, Table

@@ -1,7 +1,5 @@
 """Small tables that stand for large ones in totals, metrics and figures. `pipeline/silver/summaries.py` makes them."""
 
-from __future__ import annotations
-
 from schemas.table import Column, OneRun, Table
 
 ROW_COUNT = Column(

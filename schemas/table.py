@@ -4,8 +4,6 @@ Only the standard library is used, so that documentation, decoders and tests can
 without Spark.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import NamedTuple
 

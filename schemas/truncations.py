@@ -1,7 +1,5 @@
 """What runs have read of each log, and what later leaders no longer have of it."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from schemas.table import Column, OneRun, Table

@@ -4,8 +4,6 @@ A `console` block holds a command and its output. A comment `<!-- lines 1-12, 20
 output the page shows; left-out ones are `...`. Tests compare each page with what it would be.
 """
 
-from __future__ import annotations
-
 import io
 import re
 import shlex

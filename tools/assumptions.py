@@ -1,7 +1,5 @@
 """Makes the manual's page of assumptions, with what the proof of each class rests on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from pipeline.detect.common.detector import FindingClass

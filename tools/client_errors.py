@@ -1,7 +1,5 @@
 """The page of the clients' errors: one row for each entry in the catalogue of `explain`."""
 
-from __future__ import annotations
-
 from itertools import groupby
 
 from markdown.extensions.toc import slugify

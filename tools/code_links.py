@@ -1,7 +1,5 @@
 """A hook of mkdocs for links to the code. They work in a clone, but the site does not hold the code."""
 
-from __future__ import annotations
-
 import re
 
 _LINK = re.compile(r"\[([^\]]+)\]\(\.\./\.\./((?:pipeline|schemas|jobs)/[^)]+)\)")

@@ -1,7 +1,5 @@
 """Makes the command reference from the argument parsers, so that it always says what `--help` says."""
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Iterable, Iterator

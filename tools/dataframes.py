@@ -1,7 +1,5 @@
 """The page about `read_logs` and the DataFrame functions, from their docstrings and their declared columns."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Makes the manual's page of known defects, and the README's row that counts them."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from itertools import groupby

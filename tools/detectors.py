@@ -1,7 +1,5 @@
 """Makes the manual's page of each detector from its docstring, and the overview of all detectors."""
 
-from __future__ import annotations
-
 import re
 from itertools import takewhile
 

@@ -4,8 +4,6 @@ A page for each detector out of its docstring, a section for each table out of i
 setting. A test compares what stands here with what this module makes.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pipeline.gold.registry.pages import PAGES

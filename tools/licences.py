@@ -1,7 +1,5 @@
 """Writes `docs/reference/licences.md` from the metadata of the pinned packages."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from importlib.metadata import Distribution, PackageMetadata, PackageNotFoundError, distribution

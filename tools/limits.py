@@ -1,7 +1,5 @@
 """Makes the tables of limits and of doubts in `concepts/limits.md`. Their words are in `limits.yaml`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from enum import StrEnum

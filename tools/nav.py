@@ -1,7 +1,5 @@
 """A hook of mkdocs that adds the page of every detector to the navigation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

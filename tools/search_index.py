@@ -1,7 +1,5 @@
 """A hook of mkdocs that keeps the pages of `not_in_nav` out of the search. Its own search plugin cannot do that."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

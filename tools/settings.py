@@ -1,7 +1,5 @@
 """The configuration reference: every setting of `pipeline/settings/config.py`, with the option that overrides it."""
 
-from __future__ import annotations
-
 import re
 import typing
 from types import UnionType

@@ -1,7 +1,5 @@
 """The pages of the gold, silver and bronze tables, from their declarations in `schemas`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from schemas import DOCUMENTED, applications, cluster, delivery, gold, mirror, silver

@@ -1,7 +1,5 @@
 """Narrows logs to one copy of the cluster, because the offsets of two copies do not belong on one axis."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame

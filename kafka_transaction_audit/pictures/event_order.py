@@ -3,8 +3,6 @@
 Within a log, the offsets give the order. Between logs there are only clocks, and that of a client may be far off.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from bisect import bisect_right

@@ -1,7 +1,5 @@
 """The few words beside a ring. The title of the finding says more, and appears when the user points at them."""
 
-from __future__ import annotations
-
 BY_CODE = {
     "hanging_transaction": "hanging transaction",
     "duplicate_batch": "this batch was written twice",

@@ -1,7 +1,5 @@
 """Finds the faults that a picture marks: the findings of a run, or what the DataFrame functions list."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pyspark.sql import DataFrame

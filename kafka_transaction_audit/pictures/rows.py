@@ -1,7 +1,5 @@
 """What a picture is drawn from: a bounded number of plain rows, and the faults to mark among them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Selects the rows of each picture with Spark. However large the logs are, only a few thousand rows are collected."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from pyspark.sql import Column, DataFrame, Window

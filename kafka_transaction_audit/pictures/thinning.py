@@ -1,7 +1,5 @@
 """Reduces a DataFrame of any size to the rows that a picture can show, and says what is left out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import reduce
 from operator import or_

@@ -3,8 +3,6 @@
 A cause is never written into a fact. It is a `Cause` with a condition, and `weigh` decides how it is presented.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum

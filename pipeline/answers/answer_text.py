@@ -1,7 +1,5 @@
 """Prints an answer on a terminal: the facts, then the causes, then the numbered steps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from rich.console import Console

@@ -1,7 +1,5 @@
 """Looks up transactional ids and their applications. A copy may have millions of ids, so none is read in advance."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cached_property, partial

@@ -1,7 +1,5 @@
 """Queries over one copy of the cluster in a run's tables. Large tables are read piece by piece."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence

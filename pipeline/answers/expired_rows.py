@@ -4,8 +4,6 @@ Expired runs take their rows with them, so the absence of a row then proves noth
 the cleaner later removes the records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from pipeline.answers.answer import Fact, Part

@@ -1,7 +1,5 @@
 """Decides whether an answer may begin with a word that people read as "healthy"."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from pipeline.answers.answer import OLD_MARKERS, Aside, Fact, SubjectAnswer, Word

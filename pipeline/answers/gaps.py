@@ -1,7 +1,5 @@
 """Says whether a part of a log was not read, and which records have an unknown outcome because of that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pyarrow.compute as pc

@@ -1,7 +1,5 @@
 """Finds the open problems of the group, application or topic that a question names, whichever of its names they use."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from operator import attrgetter
 

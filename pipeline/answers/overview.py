@@ -1,7 +1,5 @@
 """The first lines of every report: what a timeout aborted, and who waits."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Decides what a question to `show` is about, and collects the answers of all copies."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import product

@@ -1,7 +1,5 @@
 """Says how far a run has looked for lost and repeated records, so that CLEAR claims no more than that."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from pipeline.answers.answer import Fact, Part, SubjectAnswer, Uncompared, Word

@@ -33,8 +33,6 @@ Refuted by: A tombstone between the two commits that is not in the copy.
 
 # Tests: `tests/detect/test_committed_offset.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace

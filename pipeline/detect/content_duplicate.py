@@ -24,8 +24,6 @@ Refuted by: Confirmation from the application's team that it meant to write both
 
 # Tests: `tests/replay/test_repeats.py`, `tests/silver/test_contents.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from operator import attrgetter

@@ -26,8 +26,6 @@ Refuted by: A record between the two records that is not in the copy.
 
 # Tests: `tests/replay/test_coordinator.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple

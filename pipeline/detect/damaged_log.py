@@ -31,8 +31,6 @@ Refuted by: Another copy of the same file that is not damaged.
 
 # Tests: `tests/detect/test_damaged_log.py`, `tests/detect/test_poor_copies.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

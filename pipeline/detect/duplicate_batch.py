@@ -41,8 +41,6 @@ Refuted by: Only a damaged batch header, because both batches are in the log.
 # The next step is `pipeline/gold/findings.py`.
 # Tests: `tests/detect/test_duplicates.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple

@@ -23,8 +23,6 @@ Refuted by: Logs of the application that show one restart after another, and nev
 # Tests: `tests/detect/test_health_rules.py`, `tests/applications/by_count/test_shared_prefix.py`,
 # `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import replace

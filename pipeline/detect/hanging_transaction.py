@@ -79,8 +79,6 @@ Refuted by: A file that was not copied, or was copied too early, and that holds 
 # The next step is `pipeline/gold/findings.py`, which collects the findings of all detectors.
 # Tests: `tests/detect/test_hang_findings.py`, `tests/detect/test_hanging_transaction.py`.
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterator
 from dataclasses import replace

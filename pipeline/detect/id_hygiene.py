@@ -19,8 +19,6 @@ Refuted by: The application's configuration of transactional.id and transaction.
 
 # Tests: `tests/detect/test_health_rules.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from typing import NamedTuple

@@ -16,8 +16,6 @@ Refuted by: The marker of the transaction, in a file that was copied later.
 
 # Tests: `tests/detect/test_open_transactions.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from operator import attrgetter

@@ -13,8 +13,6 @@ Refuted by: A PrepareAbort record of that time, in a part of `__transaction_stat
 
 # Tests: `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import ClassIdentity, Detector, FindingClass, Need

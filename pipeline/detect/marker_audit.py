@@ -59,8 +59,6 @@ Refuted by: A record of `__transaction_state`, or a marker, in a file that is no
 
 # Tests: `tests/detect/test_marker_audit.py`, `tests/detect/test_sibling_markers.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter

@@ -18,8 +18,6 @@ Refuted by: Only a damaged batch header, because the log has no hole between the
 
 # Tests: `tests/detect/test_mixed_epoch_rules.py`, `tests/detect/test_zombie_queries.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter

@@ -29,8 +29,6 @@ Refuted by: Brokers of a release that has the fix (`--kafka-version`), or the ne
 # Tests: `tests/detect/test_offset_race_rules.py`, `tests/detect/test_offset_race_queries.py`,
 # `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

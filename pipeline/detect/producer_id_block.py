@@ -13,8 +13,6 @@ Refuted by: A metadata log that was put together from the files of different clu
 
 # Tests: `tests/detect/test_cluster_history.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import Detector, DetectorCoverage, FindingClass

@@ -33,8 +33,6 @@ Refuted by: A copy of the older replica that was taken before it truncated its l
 
 # Tests: `tests/detect/test_replica_divergence.py`, `tests/replicas/test_outcomes.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from operator import attrgetter

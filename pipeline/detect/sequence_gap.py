@@ -21,8 +21,6 @@ Refuted by: A batch with the missing numbers, in a segment that is not in the co
 
 # Tests: `tests/detect/test_partitions_alone.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import StrEnum
 from typing import NamedTuple

@@ -28,8 +28,6 @@ Refuted by: A later answer of the same coordinator that has the logged offset, w
 # Tests: `tests/detect/test_served_offset_rules.py`, `tests/detect/test_served_offset_queries.py`,
 # `tests/fetch/test_served_offsets.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from pipeline.bronze.inputs.served_offsets import NO_OFFSET

@@ -25,8 +25,6 @@ Refuted by: A change of the clock on the coordinator's broker during the transac
 
 # Tests: `tests/detect/test_health_rules.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from operator import attrgetter

@@ -20,8 +20,6 @@ Refuted by: Only a copy that comes from another cluster.
 
 # Tests: `tests/replay/test_version_bounds.py`, `tests/detect/test_version_inferred.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter

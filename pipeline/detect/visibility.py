@@ -52,8 +52,6 @@ Refuted by: Another copy of the same `.txnindex` that is correct. For a Fetch re
 
 # Tests: `tests/detect/test_compacted_records.py`, `tests/fetch/test_served_aborts.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter

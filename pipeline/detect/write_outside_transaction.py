@@ -19,8 +19,6 @@ Refuted by: An Ongoing record that lists the partition, in a part of `__transact
 
 # Tests: `tests/detect/test_record_outcome.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pipeline.detect.common.detector import (

@@ -22,8 +22,6 @@ Refuted by: A marker between the two epochs that is missing from the copy.
 
 # Tests: `tests/detect/test_zombie_rules.py`, `tests/detect/test_zombie_queries.py`, `tests/detect/test_plants.py`.
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 
 from pipeline.detect.common.detector import (

@@ -1,7 +1,5 @@
 """Says which stored findings of earlier releases came from a late repeat or from a wrong clock."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Such proofs have no checksums. So they never say that records were not committed, which would allow an abort.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

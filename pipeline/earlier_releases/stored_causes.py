@@ -5,8 +5,6 @@ gaps in the history. They stored operations only as text, so this module has to 
 Release 1.5 took the change with the highest version for the newest one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

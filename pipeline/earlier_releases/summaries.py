@@ -1,7 +1,5 @@
 """Adds to the summary of an earlier release the values that it stored only as sentences, or not at all."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -4,8 +4,6 @@ Those versions took an empty answer for the end of a log, and did not ask for th
 Their notes have no `FetchedLog.end_offset`. What such a copy lacks becomes a failure in its notes.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pipeline.bronze.inputs.fetch_notes import LOG_STATE, Failure, FetchNotes

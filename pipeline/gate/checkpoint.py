@@ -3,8 +3,6 @@
 An expectation that crashes, gives no result or has nothing to look at is unknown. It never passes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from itertools import zip_longest

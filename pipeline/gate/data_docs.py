@@ -1,7 +1,5 @@
 """Writes the Data Docs of Great Expectations for everything that the gate checked."""
 
-from __future__ import annotations
-
 import tempfile
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Builds the rows that the expectations judge. The column `what` names the subject of each row."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple

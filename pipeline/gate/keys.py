@@ -5,8 +5,6 @@ its own files, and reports the ranges of offsets that it has seen of each log. S
 of two tasks overlap, or where a task saw a key twice.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import cache

@@ -4,8 +4,6 @@ It postpones `scipy.stats`, which takes a third of the time and serves three exp
 the charts of one.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

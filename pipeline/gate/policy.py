@@ -5,8 +5,6 @@
 Tests: `tests/gate/test_accept.py`, `tests/settings/test_suppressions.py`, `tests/gate/test_unproven_verdicts.py`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ Great Expectations would run one Spark job for each metric. Here one set of task
 receives totals by table and by segment.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence

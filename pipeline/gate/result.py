@@ -1,7 +1,5 @@
 """The outcome of each expectation, and the verdict that follows from all of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 

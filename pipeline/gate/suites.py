@@ -1,7 +1,5 @@
 """Declares what is expected of each layer and of the findings, as expectations of Great Expectations."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import NamedTuple

@@ -7,8 +7,6 @@
 Tests: `tests/gate/test_unproven_verdicts.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Fits the advice of a finding to the brokers that were audited. Detectors write it for Kafka."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Reports the lists of faults that were too long to become findings (`pipeline.model.row_limit`)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind

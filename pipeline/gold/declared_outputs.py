@@ -1,7 +1,5 @@
 """A pipeline's loss is placed in its input topic, but it is the readers of its outputs who lack the records."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Finds the files and byte positions of the offsets that findings cite."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Computes `gold.figure` from the stored tables of a run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from operator import call
 from typing import Any

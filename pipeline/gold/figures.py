@@ -5,8 +5,6 @@ them. A run whose figures lack a field counts as having none, so `report` comput
 """
 
 # ruff: noqa: RUF012 - nobody changes the empty lists that are defaults
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Sequence

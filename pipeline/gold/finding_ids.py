@@ -1,7 +1,5 @@
 """Gives a fault the id by which later runs and suppressions recognise it."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 

@@ -1,7 +1,5 @@
 """Sorts and selects complete findings."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pipeline.detect.common.detector import Ending

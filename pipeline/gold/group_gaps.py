@@ -1,7 +1,5 @@
 """What the summary says of each group. It reuses the queries of the detectors about services, so Spark is not asked."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pipeline.applications.by_count import application_offsets

@@ -1,7 +1,5 @@
 """The rows of `gold.metric` about consumer groups: rebalances by hour, and lag at the end of each copy."""
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame
 
 from pipeline.model.query import format_list

@@ -1,7 +1,5 @@
 """Holds back the advice of a finding until another finding is repaired. The steps that save records never wait."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from operator import attrgetter

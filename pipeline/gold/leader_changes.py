@@ -8,8 +8,6 @@
 That decides only which findings share a problem. It does not prove that the change caused them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from math import inf

@@ -18,8 +18,6 @@ That page leaves out these cases:
 Tests: `tests/gold/test_lifecycle.py`, `tests/gold/test_proofs.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from types import MappingProxyType

@@ -6,8 +6,6 @@ A night reads only a part of the hour in which it begins, and checks some transa
 each hour or day that it touches from its earlier nights. Then no count is too high, and the last run has the whole.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import reduce
 

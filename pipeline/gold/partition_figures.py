@@ -1,7 +1,5 @@
 """The figures of partitions: how far read_committed consumers were behind, and who wrote what where."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

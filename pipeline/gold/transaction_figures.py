@@ -1,7 +1,5 @@
 """The figures of `silver.transaction` and `silver.owner`: outcomes, latency and open transactions; ids and epochs."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """A run of `mirror` from beginning to end: fetch both sides, compare them, give a verdict, and store it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

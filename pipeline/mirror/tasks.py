@@ -1,7 +1,5 @@
 """Spreads the partitions over Spark's tasks. One task reads and aligns both logs, so no records are shuffled."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from pipeline.bronze.ingest.tasks import BIN_BYTES, SHARES_PER_CORE

@@ -3,8 +3,6 @@
 As in Hadoop, a text has a scheme if it begins with a name, a colon and a slash. So `dbfs:/audits` is no local folder.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """What to do about a finding: notes, numbered steps, and the commands that carry them out."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

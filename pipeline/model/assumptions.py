@@ -8,8 +8,6 @@ A rule lists in `Finding.assumes` the assumptions that its evidence has left ope
 The certainty and `refuted_by` follow from that list.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 from typing import NamedTuple

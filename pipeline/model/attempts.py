@@ -1,7 +1,5 @@
 """Repeats something with pauses: until it no longer fails (`retry`), or until a state is reached (`pace_attempts`)."""
 
-from __future__ import annotations
-
 import math
 import random
 import time

@@ -4,8 +4,6 @@ Each cloud has its own names for its secrets, so no list of them is complete. Th
 setting of Spark, is therefore hidden unless it is known to be harmless.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

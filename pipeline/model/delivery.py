@@ -1,7 +1,5 @@
 """A row of `silver.delivery`, as its stage writes it and its detector reads it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

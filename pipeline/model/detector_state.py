@@ -1,7 +1,5 @@
 """How much of a run's input one detector judged."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The exit codes are part of the contract with users: 2 wrong usage or configurati
 finish. Findings (1) and "could not tell" (3) are results, not errors.
 """
 
-from __future__ import annotations
-
 from pipeline.model.escaping import sanitise
 
 

@@ -5,8 +5,6 @@ files and may hold terminal escapes, line breaks or characters that reorder what
 Here they become visible ``\xNN`` text.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import unicodedata

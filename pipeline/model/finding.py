@@ -1,7 +1,5 @@
 """A finding, from the detector that makes it to the row of `gold.finding` that stores it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """The commands of Kafka's tools for groups. A streams group (KIP-1071) has a tool of its own."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.model.advice import Step, format_option, make_command

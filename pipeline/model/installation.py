@@ -1,7 +1,5 @@
 """What differs between a clone and a wheel: the names of the command and the modules, and the bundled files."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

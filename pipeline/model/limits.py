@@ -1,7 +1,5 @@
 """What the detectors cannot check even in a healthy input. Unlike a doubt, a limit lets a run pass."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

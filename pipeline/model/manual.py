@@ -1,7 +1,5 @@
 """Names and finds the pages of the manual, which a clone has in `docs` and a wheel carries inside the package."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pipeline.model.installation import DOCS, HAS_COMMAND, LAUNCHER

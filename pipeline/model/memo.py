@@ -1,7 +1,5 @@
 """Remembers values that several threads need."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from threading import Lock
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """A question to the tables of a run, declared without Spark. `pipeline.storage.tables.queries` has Spark answer it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

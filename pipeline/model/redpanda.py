@@ -5,8 +5,6 @@ pending offsets. A committed transaction leaves its offsets there in a plain bat
 topic of Redpanda, and checks it in the scope `topics`.
 """
 
-from __future__ import annotations
-
 NO_OWNER_ON_REDPANDA = (
     "no coordinator lists its producer. A Redpanda of more than three brokers may answer ListTransactions with an "
     "empty list, so a healthy transaction can look the same. If it stays open at this offset for longer than its "

@@ -6,8 +6,6 @@ replicas: their ids are negative and their rows have files of their own, which m
 a guess that saves time, and no result depends on it.
 """
 
-from __future__ import annotations
-
 _SIGN = 1 << 63
 _REPLICA_BITS = 40
 

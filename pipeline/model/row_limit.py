@@ -1,7 +1,5 @@
 """Limits how many faulty rows become findings. A broken client can fill a whole log with faulty batches."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Formats names, numbers and times for messages."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime

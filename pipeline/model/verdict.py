@@ -1,7 +1,5 @@
 """The three-valued verdict of a run: "could not tell" never looks like "clean"."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Literal
 

@@ -4,8 +4,6 @@ Delta has no transaction over several tables. `run` is merged first, because it 
 findings. Each merge writes only what differs, so publishing again completes a publication that was killed.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping, Sequence
 from functools import reduce

@@ -1,7 +1,5 @@
 """Remembers where a run was published, so that `gate` and `accept` can say which targets they have made out of date."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 

@@ -1,7 +1,5 @@
 """Reads what is published of a stored run. This happens on the driver, so executors need no access to the output."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from itertools import dropwhile

@@ -1,7 +1,5 @@
 """Finds or creates the Delta tables of a target, which is a folder or a schema of Spark's catalog."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple

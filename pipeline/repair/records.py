@@ -3,8 +3,6 @@
 Whether a record was aborted is taken from the markers in the log, because the rows of earlier nights may have expired.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Tests: `tests/applications/by_id/sends/test_send_cases.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Opens the logs of a stored run again, in a running cluster or in a copy with payloads."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from operator import attrgetter

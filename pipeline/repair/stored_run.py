@@ -1,7 +1,5 @@
 """Says what of a stored run can be read again: where its logs came from, and which ranges they still have."""
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import replace

@@ -12,8 +12,6 @@ Anybody can choose such an id, so its form alone gives only a guess.
 Tests: `tests/replay/test_application.py`.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable

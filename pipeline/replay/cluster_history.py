@@ -4,8 +4,6 @@ Every `offset` is one of `__cluster_metadata`, and every time is of a controller
 `is_snapshot`: it held at that offset and time, and began at an unknown time before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Columns of a table as NumPy arrays."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import pairwise
 from typing import Any

@@ -3,8 +3,6 @@
 A single integer for each row sorts about ten times as fast as a row of several values.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

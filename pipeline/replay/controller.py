@@ -4,8 +4,6 @@ Source: `MetadataDelta`, `MetadataBatchLoader`, `PartitionRegistration.merge`, `
 `ProducerIdControlManager`.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from dataclasses import replace
 from typing import NamedTuple

@@ -13,8 +13,6 @@ All functions take `times` in milliseconds and in the order of the records' offs
 Tests: `tests/replay/test_activity.py`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from itertools import pairwise
 from typing import NamedTuple

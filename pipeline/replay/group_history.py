@@ -9,8 +9,6 @@ but a partition that looks unmoved since some time has not moved. After any othe
 Tests: `tests/replay/test_group_removals.py`, `tests/applications/by_position/test_consumer_history.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -4,8 +4,6 @@ That night's state cannot simply go on, because the cleaner may also have remove
 members and offsets come from the log alone, and only what had already ended comes from the state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

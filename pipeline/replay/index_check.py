@@ -6,8 +6,6 @@ points past the last batch, or into unreadable bytes, is not judged.
 Source: `LogSegment.append`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

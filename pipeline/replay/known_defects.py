@@ -9,8 +9,6 @@ The first release with a fix may bring a worse defect. So a text that sends user
 Tests: `tests/replay/test_known_defects.py`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum

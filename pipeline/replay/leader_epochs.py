@@ -4,8 +4,6 @@ An offset and its leader epoch identify a record, and the epochs of a log never 
 the cleaner change neither, so what they remove is never a difference.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 

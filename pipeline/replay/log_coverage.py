@@ -9,8 +9,6 @@ that reports a missing record uses the tuples of this module:
     CoordinatorLog              what the replay of such a partition needs, before its coverage is known
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

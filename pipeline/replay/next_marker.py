@@ -22,8 +22,6 @@ replica serves, and not how the transaction ended, leaves out the emptied marker
 Tests: `tests/replay/test_next_marker.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

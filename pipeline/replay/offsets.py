@@ -15,8 +15,6 @@ Source: `OffsetMetadataManager.replay`, `replayEndTransactionMarker`, `validateO
 Tests: `tests/replay/test_offsets.py`, `tests/replay/test_race_boundaries.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

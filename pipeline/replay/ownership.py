@@ -13,8 +13,6 @@ Source: `GroupMetadataManager.replay`, `CurrentAssignmentBuilder`, `Cleaner.shou
 Tests: `tests/replay/test_ownership.py`, `tests/replay/test_steady_groups.py`.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple

@@ -4,8 +4,6 @@ They use HMAC-SHA256 with a secret key, so that nobody without the key can try l
 need: its application is recognised as before, and it belongs to the same partition of `__transaction_state`.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 from collections.abc import Collection, Iterator

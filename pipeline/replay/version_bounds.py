@@ -12,8 +12,6 @@ types from 3 on (KIP-848, KIP-932, KIP-1071) only the newer group coordinator wr
 Tests: `tests/replay/test_version_bounds.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

@@ -11,8 +11,6 @@ KIP-778), `MetadataVersion`, `Feature`.
 Tests: `tests/replay/test_version_times.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What accepts a problem: which findings belong to it, and their entries. `show` and `accept` share this."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from operator import attrgetter

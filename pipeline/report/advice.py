@@ -1,7 +1,5 @@
 """Shows the steps of a finding's advice, with the commands that are safe to copy apart from the words."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The message of a failed `assert_passed` when rules decided the verdict: the rules, and how to read their records."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

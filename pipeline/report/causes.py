@@ -6,8 +6,6 @@ Besides a fault and its consequences, these findings form one problem: the damag
 all input that one group has not read, and a declared application's repeats with `without_plus_one` of the same group.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import Any

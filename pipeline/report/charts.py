@@ -1,7 +1,5 @@
 """The charts of the page: lines over time, stacked bars over time, bars by name, and a map of dots."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import cycle, pairwise, zip_longest
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What the reports say about the known defects of the brokers' release."""
 
-from __future__ import annotations
-
 from pipeline.model.summary import BrokerDefect, Summary
 from pipeline.model.text import format_count
 from pipeline.replay.known_defects import Upgrade, plan_upgrade

@@ -1,7 +1,5 @@
 """The short form of a run's doubts, in which one cause cannot hide the others."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind

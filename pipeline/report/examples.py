@@ -1,7 +1,5 @@
 """Chooses and orders the findings that people are shown, and names their places and evidence."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Each entry of `must` has to match a finding, and no finding may match an entry o
 `must` nor `may` is a false alarm. `max_certainty_by_class` gives the highest certainty by code, and by class or `*`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

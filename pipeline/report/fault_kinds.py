@@ -1,7 +1,5 @@
 """Sums up a large incident by kind of fault, because the first rows of its table show only a corner of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The JSON files of a run."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping

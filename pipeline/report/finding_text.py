@@ -1,7 +1,5 @@
 """Prints findings on a terminal: as entries of a list, or one with all its details and its timeline."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from rich.console import Console

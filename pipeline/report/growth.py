@@ -1,7 +1,5 @@
 """Says how far a finding has grown since it was accepted, so that nobody repairs the same records twice."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.gold.affected_ranges import load_ranges

@@ -1,7 +1,5 @@
 """Exactly-once health: what the logs can answer of the questions that operators ask, and what they cannot."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ What failed is a failure, and what could not be checked is an error. What was no
 The output of a detector's case lists what changed since the previous run, which does not affect its result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from junitparser import Error, Failure, JUnitXml, Skipped, TestCase, TestSuite

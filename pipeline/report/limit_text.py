@@ -1,7 +1,5 @@
 """What the reports say about the limits that applied to a run."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.model.limits import Limit

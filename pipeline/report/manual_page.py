@@ -1,7 +1,5 @@
 """Renders a page of the manual for a terminal."""
 
-from __future__ import annotations
-
 import io
 import re
 from textwrap import dedent

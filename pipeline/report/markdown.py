@@ -3,8 +3,6 @@
 All text from the logs is in code spans or blocks, where Markdown, HTML, links and mentions are not interpreted.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Says what an incremental audit took over from the previous run, and why it read partitions in full."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pipeline.bronze.coverage.nights.night import EXPLANATIONS, FullRead

@@ -1,7 +1,5 @@
 """`report.html`: one page for people, which is also readable without its style sheet and script."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from itertools import accumulate

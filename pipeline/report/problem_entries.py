@@ -1,7 +1,5 @@
 """The key `problems` of `summary.json`, from which a program can write a short message."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pipeline.model.summary import ProblemEntry, Summary

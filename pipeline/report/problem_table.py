@@ -1,7 +1,5 @@
 """Lays out the table of problems for a terminal, within a number of lines."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Sequence
 from itertools import zip_longest

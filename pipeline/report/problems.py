@@ -4,8 +4,6 @@ It decides which findings share a cause (`causes.py`), and how urgent each probl
 lays the problems out for a terminal.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from enum import Enum, auto

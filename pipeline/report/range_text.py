@@ -1,7 +1,5 @@
 """Puts the affected ranges of a finding into words."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pipeline.model.affected_range import AffectedRange, RangeKind

@@ -1,7 +1,5 @@
 """Counts the records that the findings of one problem affect."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What `show` prints about the rules of `gate.records` and `gate.suites`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -3,8 +3,6 @@
 `summary` is the content of `summary.json`. Keys that an earlier version did not write are read with a default.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Literal

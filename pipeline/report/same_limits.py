@@ -4,8 +4,6 @@ A limit is the same if its kind is. Its count may differ, as the number of old m
 doubt is no limit, and is always shown.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.model.detector_state import Extent

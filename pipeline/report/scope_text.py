@@ -1,7 +1,5 @@
 """What the audit, `show` and `blocked` say about their scope, such as `--scope topics`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from pipeline.model.text import format_count

@@ -1,7 +1,5 @@
 """Prints lines on a terminal. Sentences are wrapped, commands stay whole, and no text is interpreted."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

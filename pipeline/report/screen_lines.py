@@ -3,8 +3,6 @@
 A line that says what was not checked can get shorter, but never gives way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import IntEnum, auto
 

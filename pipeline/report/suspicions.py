@@ -1,7 +1,5 @@
 """Findings that are only info, and so no problems, although an application's results may be wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from pipeline.gold.registry.detectors import get_class

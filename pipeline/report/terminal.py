@@ -3,8 +3,6 @@
 It decides nothing about a finding: the summary has the verdict, and `problems.py` groups the findings.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

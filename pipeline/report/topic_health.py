@@ -1,7 +1,5 @@
 """Answers what `__cluster_metadata` or a fetch shows about the durability of the topics that transactions use."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection
 from typing import Literal

@@ -3,8 +3,6 @@
 If a stored run did not record its selection, only the setting `topics` and the options of its command line count.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Pipelines that had records due, none of which could be compared. Their "0 lost" says nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.model.delivery import Delivery

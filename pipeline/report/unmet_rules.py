@@ -1,7 +1,5 @@
 """Decides which topics and applications are concerned by the rules of `gate.records` that did not pass."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from functools import cached_property

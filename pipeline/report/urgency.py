@@ -1,7 +1,5 @@
 """Which findings cannot wait, because their harm goes on until somebody acts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import IntEnum, auto
 

@@ -1,7 +1,5 @@
 """How all reports write names, lists and times."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple

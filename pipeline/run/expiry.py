@@ -4,8 +4,6 @@ A run leaves `gold.run` first, so no completed run ever lacks rows. If this step
 as an unfinished run the next time. Only the audit's own tables and files are changed (`ownership`, `run_folders`).
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Callable, Collection
 

@@ -1,7 +1,5 @@
 """Ends a step: writes the result of its run, and removes the runs that have expired."""
 
-from __future__ import annotations
-
 from typing import cast
 
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, read_doubts, store_doubts

@@ -1,7 +1,5 @@
 """Refuses an output in which something of the user's has a name that the audit needs."""
 
-from __future__ import annotations
-
 from pipeline.model.errors import ForeignData
 from pipeline.run.latest import check_latest
 from pipeline.run.steps import handover

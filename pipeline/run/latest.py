@@ -4,8 +4,6 @@ It is a plain folder, because object stores have no links. It holds no `summary.
 pattern such as `runs/*/junit.xml` matches once for each run.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from html import escape

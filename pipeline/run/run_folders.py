@@ -1,7 +1,5 @@
 """The folders `runs/RUN_ID` and `steps/RUN_ID`: which of their files the audit writes, and whether they are its own."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import NamedTuple

@@ -5,8 +5,6 @@ read. If records are out of order, the moment of the verdict (`as_of_ms` in the 
 and compressed archives give no time.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Starts a run: finds its input, replaces names with pseudonyms, and gives the run its name."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ Each run writes all proofs of the output in one commit, so the expiry of earlier
 count, even if their run was killed afterwards or has the id of the present run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Fits a run to `--scope topics`, and remembers the open transactions whose owner is hidden."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The files in the root of an output that create its history views in Spark and in DuckDB."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

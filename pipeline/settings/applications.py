@@ -1,7 +1,5 @@
 """The setting `applications`: what an application has to deliver for each input record, and where."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Configuration: `conf/audit.yaml` and what the command line overrides."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

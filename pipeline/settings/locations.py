@@ -1,7 +1,5 @@
 """The checkpoints, tables and SQL of a declaration, each with a name that is safe to store."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable

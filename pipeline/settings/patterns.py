@@ -3,8 +3,6 @@
 Transactional ids and groups may contain commas themselves, so the whole text counts as a pattern too.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import re
 from collections.abc import Collection, Iterator

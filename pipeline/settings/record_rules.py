@@ -1,7 +1,5 @@
 """The section `gate.records`: what the committed records of topics have to fulfil."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Any, ClassVar, Literal, NamedTuple, Self

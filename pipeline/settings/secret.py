@@ -1,7 +1,5 @@
 """The key that turns names into pseudonyms. It is never shown or stored."""
 
-from __future__ import annotations
-
 import os
 import secrets
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The sections `cluster`, `gate`, `report`, `health` and `selection` of the settings."""
 
-from __future__ import annotations
-
 import re
 from typing import Annotated, Literal
 

@@ -1,7 +1,5 @@
 """The setting `sent`: where a producer keeps its own record of what it has sent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Annotated, Literal, Self

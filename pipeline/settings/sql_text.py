@@ -4,8 +4,6 @@ These checks only give an early and clear answer. What keeps a `query` from writ
 subquery, where Spark's grammar allows no other statement.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Changes a file of suppressions, so that every reader sees either all new entries or none."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

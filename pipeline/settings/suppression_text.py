@@ -1,7 +1,5 @@
 """Writes entries as YAML, and adds them to the text of a suppression file without changing the rest of it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Suppressions accept reviewed findings until a date. `conf/suppressions.yaml` explains the file."""
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """The base classes of all settings, and the messages for mistakes in them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from difflib import get_close_matches
 from typing import Any, get_args

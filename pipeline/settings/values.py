@@ -1,7 +1,5 @@
 """The types of settings. They accept values as people write them, and refuse ambiguous ones with an example."""
 
-from __future__ import annotations
-
 import os
 import re
 import reprlib

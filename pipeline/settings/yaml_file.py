@@ -4,8 +4,6 @@ YAML would guess types: `0100` is 64, `12:30` is 750, `3.10` is 3.1 and `no` is 
 decides instead (`pipeline.settings.values`).
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from contextlib import suppress

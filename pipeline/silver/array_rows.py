@@ -7,8 +7,6 @@ as for a thousand, and more than the rules take for it. So the replay of a parti
 Tests: `tests/silver/test_array_rows.py`.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple

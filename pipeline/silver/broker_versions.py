@@ -1,7 +1,5 @@
 """Collects what the segments prove about the brokers' versions. No table is read for it."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 

@@ -1,7 +1,5 @@
 """Makes rows of the cluster's history, from `__cluster_metadata` or from what a fetch was told."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from operator import attrgetter
 

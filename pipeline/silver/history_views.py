@@ -5,8 +5,6 @@ text is valid in Spark and in DuckDB. Every column is qualified, because some na
 quote them differently.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from textwrap import fill, indent
 from typing import NamedTuple

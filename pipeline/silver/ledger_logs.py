@@ -1,7 +1,5 @@
 """Says which logs the groups read, and over which part of each the ledger can count records."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the records that a truncation has taken, in the bronze rows of earlier runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

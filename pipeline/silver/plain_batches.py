@@ -4,8 +4,6 @@ The rule has two forms. An audit counts with Spark what it has read of all topic
 Arrow what all kept nights have read of one topic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

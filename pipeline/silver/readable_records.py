@@ -11,8 +11,6 @@
 So offsets 0 to 5 hold two readable records. The first is at offset 1, and has been readable since time 30.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The second pass over log files, for checks that need what applications wrote: `deep: true` and `gate.records`."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace

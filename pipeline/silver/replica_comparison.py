@@ -3,8 +3,6 @@
 Nearly all replicas are equal. Digests show that cheaply, and only the other replicas are compared by row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The state of one run: its session, its tables, and what the driver knows."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, NamedTuple

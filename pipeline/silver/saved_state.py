@@ -1,7 +1,5 @@
 """Helps the replays of a night to save and restore their states."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

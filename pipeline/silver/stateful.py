@@ -8,8 +8,6 @@ Most logs of a cluster are small, so a fixed cost must not be paid for each of t
 of its rows to `array_rows.py`, and `replay_bundles` gives a function many logs at once.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial, reduce

@@ -13,8 +13,6 @@ a run has no summary, or if earlier nights count. A query may use only what the 
 with `count_rows`. `tests/silver/test_summaries.py` compares the answers from both tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 

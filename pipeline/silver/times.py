@@ -6,8 +6,6 @@ the marker is missing. The expressions are about rows of `silver.transaction`; a
 Source: `TransactionMetadata`, `TransactionMarkerChannelManager`; KIP-98.
 """
 
-from __future__ import annotations
-
 from pipeline.model.query import format_list
 from schemas.codes import TXN_TOPIC
 

@@ -8,8 +8,6 @@ A record that `billing` has committed may still reach `invoices` through `retrie
 reads `dead-letters`, so it is none. Counts, pipelines and record rules all ask here before they prove a loss.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Collection, Iterable
 from enum import Enum, auto

@@ -4,8 +4,6 @@ Every query costs time even if it selects nothing. So a detector looks at these 
 only if the run can have any.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.model.query import Query, format_list

@@ -1,7 +1,5 @@
 """Compares the logs of a run with the outlines that earlier runs have left. This reads no batch."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

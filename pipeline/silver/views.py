@@ -1,7 +1,5 @@
 """Reads a documented table for people: with the names of its codes, whichever version of the audit wrote its runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pyarrow as pa

@@ -5,8 +5,6 @@ Spark starts it in place of `pyspark.daemon` (`spark.python.daemon.module`), wit
 directories again (`pyspark.worker_util.setup_spark_files`). The installed packages have the same code, compiled.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from fnmatch import fnmatch

@@ -1,7 +1,5 @@
 """Prepares the executors of a cluster, which read the input and write the tables themselves."""
 
-from __future__ import annotations
-
 import logging
 import os
 import re

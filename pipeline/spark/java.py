@@ -1,7 +1,5 @@
 """Finds a Java that Spark can use. The set-up runs this before anything is installed."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Finds the user's own Spark settings, which the audit never overrides."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

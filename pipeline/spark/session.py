@@ -6,8 +6,6 @@ flags, class path); everything else is set afterwards, and only where neither th
 runs already is used as it is.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import shlex

@@ -11,8 +11,6 @@ Damage is in the view `unreadable`; the other views give what could be read. Fil
 down: Spark 4.2 keeps those of one query for the next on the same DataFrame.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Runs the plain functions of `workers` as tasks, through the DataFrame API, so Spark Connect serves too."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 

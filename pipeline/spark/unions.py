@@ -1,7 +1,5 @@
 """Unites any number of DataFrames."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyspark.sql import DataFrame

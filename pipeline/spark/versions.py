@@ -1,7 +1,5 @@
 """Checks that the Spark in SPARK_HOME fits the installed PySpark."""
 
-from __future__ import annotations
-
 import pyspark
 
 from pipeline.model.errors import UnsupportedEnvironment

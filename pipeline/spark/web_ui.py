@@ -6,8 +6,6 @@ program, and Spark's settings. Of these, `spark.redaction.regex` covers only the
 Only commands ask. A session of the Python API outlives its call, and the next call may have something to hide.
 """
 
-from __future__ import annotations
-
 from pipeline.model.credentials import has_credentials
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.settings.config import Config

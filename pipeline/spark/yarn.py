@@ -1,7 +1,5 @@
 """In cluster mode, YARN ends a driver that has not started Spark within a certain time."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

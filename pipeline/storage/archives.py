@@ -4,8 +4,6 @@ Only regular files are read. Links, devices and names that leave the archive are
 size and the compression ratio are limited.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import posixpath

@@ -1,7 +1,5 @@
 """Arrow schemas of the declared tables."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from typing import Any

@@ -3,8 +3,6 @@
 These run for each column of each of many thousand small partitions, where every call into Arrow counts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

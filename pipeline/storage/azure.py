@@ -3,8 +3,6 @@
 Arrow reads no `AZURE_STORAGE_*` variable itself. Without a key or a SAS token, each library looks for an identity.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import re

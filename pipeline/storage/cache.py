@@ -1,7 +1,5 @@
 """Keeps what a process has read of an output, within a fixed number of bytes."""
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Hashable

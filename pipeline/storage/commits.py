@@ -4,8 +4,6 @@ Tasks write the Parquet files (`parquet`), and one commit replaces the files of 
 newest version, whoever made it: users may run `OPTIMIZE`, `DELETE` and `VACUUM`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -5,8 +5,6 @@ which `cache` keeps. Most files are a single block. Blocks are kept for one comm
 process sees what was deleted.
 """
 
-from __future__ import annotations
-
 import io
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Makes `deltalake` work among unrelated environment variables, and on file systems without hard links."""
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile

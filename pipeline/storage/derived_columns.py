@@ -1,7 +1,5 @@
 """Fills the columns that are stored for other readers: the names of codes, and the fields of bronze's `detail`."""
 
-from __future__ import annotations
-
 import json
 
 import pyarrow as pa

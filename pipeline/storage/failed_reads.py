@@ -5,8 +5,6 @@ So it notes each local read that fails, and the driver repeats that read (`nodes
 Outside of `collect`, nothing is noted.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Turns an error of a storage library into one line that says what to check, and holds no secret."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -7,8 +7,6 @@ A failure that may pass is retried. After that, a local or removed file raises `
 failure of an object store raises `InputReadError`, which fails the task, because the next file would fare no better.
 """
 
-from __future__ import annotations
-
 import errno
 import gzip
 import os
@@ -21,7 +19,7 @@ from functools import lru_cache
 from typing import IO, Protocol, cast
 from urllib.parse import unquote
 
-from pyarrow import ArrowException, fs
+from pyarrow import ArrowException, NativeFile, fs
 
 from pipeline.model.address import Address, Store, parse_address
 from pipeline.model.attempts import pace_attempts, retry
@@ -87,8 +85,8 @@ def open_input(path: str) -> Iterator[Opened]:
             yield _Forward(member, 0, place.size)
 
 
-def _open_remote(place: RemotePlace) -> fs.NativeFile:
-    def open_file() -> fs.NativeFile:
+def _open_remote(place: RemotePlace) -> NativeFile:
+    def open_file() -> NativeFile:
         system, _ = open_file_system(place.address)
         return system.open_input_file(place.key)
 
@@ -157,7 +155,7 @@ class _Remote:
 
     version = None
 
-    def __init__(self, source: fs.NativeFile, address: str, key: str) -> None:
+    def __init__(self, source: NativeFile, address: str, key: str) -> None:
         self._address = address
         self._key = key
         self._source = source

@@ -1,7 +1,5 @@
 """Finds the newest run of an output without opening a table, which would take too long before Spark starts."""
 
-from __future__ import annotations
-
 from pipeline.model.summary import Summary, parse_summary
 from pipeline.storage import store
 

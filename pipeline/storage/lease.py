@@ -4,8 +4,6 @@ The lease is the description of an empty Delta table, `_lock`. Only one writer c
 taking the lease is atomic on every store that can hold the other tables.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -1,7 +1,5 @@
 """Keeps the runs of `mirror` apart from those of audits. Together, each would expire and stand in for the other."""
 
-from __future__ import annotations
-
 from pipeline.model.errors import OutputConflict
 from pipeline.model.text import sanitise
 from pipeline.storage import store

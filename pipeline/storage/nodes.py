@@ -5,8 +5,6 @@ time, so each task checks its own node: pass the function of a task that opens f
 says what the tasks must see, with `watch`. A local run has no watch, and its tasks check nothing.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import pwd

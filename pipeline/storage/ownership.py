@@ -1,7 +1,5 @@
 """Decides whether the audit wrote a table or a file. An output may be the root of a lake, so a name shows nothing."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A file belongs to the table only once `commits` has committed it; what a killed 
 version and goes with the next vacuum.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

@@ -14,8 +14,6 @@ joined with NUL, which no path contains:
 `files.open_input` opens a place.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import NamedTuple
 

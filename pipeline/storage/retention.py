@@ -5,8 +5,6 @@ only `interval NUMBER UNIT` correctly, and gives no error for other forms. Its v
 and its cleanup of the log all depend on these properties.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Sends requests to a remote store side by side, because each spends most of its time waiting."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor

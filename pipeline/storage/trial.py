@@ -1,7 +1,5 @@
 """Tries what an audit needs of its output, in a folder that is removed again."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """A file that stays in an output root from the start of an audit, or of its first step, until an audit finishes."""
 
-from __future__ import annotations
-
 from pipeline.model.errors import ForeignData
 from pipeline.model.escaping import quote_words
 from pipeline.model.installation import get_launcher

@@ -4,8 +4,6 @@ Code that plans the input or filters stored rows is thereby written once. It sca
 it needs no JVM in `doctor`, `gate`, `report` and tests.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The columns of the DataFrames of `Logs`. docs/reference/dataframes.md is generated from them."""
 
-from __future__ import annotations
-
 from pipeline.replay.coordinator.transaction_state import LIST_SEPARATOR, PARTITION_SEPARATOR
 from pipeline.transforms.layout import MINUS_ONE, TIME, Coding, Field, Layout, code_names
 from schemas.codes import NAMES_BY_COLUMN, STATE_NAMES

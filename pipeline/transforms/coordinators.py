@@ -1,7 +1,5 @@
 """Replays the transaction coordinators from the records of `__transaction_state`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain
 from typing import Any

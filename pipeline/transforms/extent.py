@@ -4,8 +4,6 @@ A hanging transaction shows in what is absent: no marker, and no transaction of 
 if the logs were read far enough, and if no row was removed or changed since then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple

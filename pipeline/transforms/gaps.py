@@ -1,7 +1,5 @@
 """Answers whether everything was read. The gaps are an audit's doubts about the reading of its input."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Runs Python on the rows of a DataFrame: a replay on each group, or a rule on each row."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Decodes the internal topics from the rows of Spark's own Kafka source."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pyarrow as pa

@@ -3,8 +3,6 @@
 People get timestamps, names and nulls. The rules work on what Kafka writes: milliseconds, codes and -1.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

@@ -5,8 +5,6 @@ lacks. So the first use of a DataFrame surveys the logs of its topics: it reads 
 that, each Spark action decodes those files again that have rows for it. `log_tasks.py` has the code of the tasks.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace

@@ -10,8 +10,6 @@ A caller can unite any rows: of several replicas, of several nights, or of two c
 | a hole, or another break (`add_unbroken_from`)           | They are filtered, or two logs. | No proof crosses it. |
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

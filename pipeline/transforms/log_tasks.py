@@ -4,8 +4,6 @@ Both can run long after the files were listed. They read a file only up to its l
 has changed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 

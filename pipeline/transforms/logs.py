@@ -1,7 +1,5 @@
 """Offers the content of some logs as DataFrames for people, whether they come from files or from a stored run."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 from operator import attrgetter

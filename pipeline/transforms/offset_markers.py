@@ -9,8 +9,6 @@ the offsets does not show that a marker is missing, because a caller may leave o
   marker in that hole, which leaves the commits before it undecided.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pyarrow as pa

@@ -1,7 +1,5 @@
 """Replays the group coordinators from the records of `__consumer_offsets`, and lists the signs of KAFKA-17507."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

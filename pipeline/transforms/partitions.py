@@ -1,7 +1,5 @@
 """Matches the markers of each partition with the coordinators' transactions, and lists hangs and zombie writes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Rebuilds the sequences and epochs of each producer with window functions, and finds its duplicates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The columns of the DataFrames that the functions return. docs/reference/dataframes.md is generated from them."""
 
-from __future__ import annotations
-
 from pipeline.transforms.columns import (
     APPEND_TIME,
     BATCHES,

@@ -1,7 +1,5 @@
 """Reads the bronze tables of a stored run, so that it offers the same DataFrames as `read_logs`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from operator import attrgetter
 

@@ -7,8 +7,6 @@ conversion is reported only if undoing it gives a batch with a valid checksum, w
 A cause says what the file is and what to do. It completes the sentence "The file is ...".
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

@@ -1,7 +1,5 @@
 """Holds the batches of one piece of a segment as arrays."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, NamedTuple, get_args, get_type_hints
 

@@ -3,8 +3,6 @@
 Source: `DefaultRecordBatch` (magic 2) and `AbstractLegacyRecordBatch` (magic 0 and 1).
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 NO_PRODUCER_ID = -1

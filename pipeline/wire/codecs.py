@@ -3,8 +3,6 @@
 Source: `CompressionType`; snappy comes in the framing of snappy-java (xerial) or raw.
 """
 
-from __future__ import annotations
-
 import struct
 
 import pyarrow as pa

@@ -5,8 +5,6 @@ hash, and the hashes of two runs cannot be compared. A batch must have message f
 records cannot be read, the functions raise `WireError`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from hashlib import blake2b
 from typing import NamedTuple

@@ -7,8 +7,6 @@ batch changes the result, unless a second one happens to cancel the change. That
 checksum itself. The caller then checks the batches one by one to find the damaged one.
 """
 
-from __future__ import annotations
-
 import google_crc32c
 import numpy as np
 

@@ -3,8 +3,6 @@
 Source: `ByteUtils` (varints), `Type` and the generated message classes (strings, tagged fields).
 """
 
-from __future__ import annotations
-
 import struct
 
 from pipeline.wire.errors import WireError

@@ -1,7 +1,5 @@
 """The one exception that undecodable bytes raise."""
 
-from __future__ import annotations
-
 
 class WireError(ValueError):
     """Bytes do not follow their format. `batch.Damage` lists the values of `reason`."""

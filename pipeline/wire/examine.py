@@ -1,7 +1,5 @@
 """Verifies the batch at one position, or says what is wrong with it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

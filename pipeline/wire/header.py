@@ -4,8 +4,6 @@ Source: `DefaultRecordBatch` (magic 2). The checksum covers everything from the 
 end of the batch: base offset, length and leader epoch are not protected.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Any, NamedTuple
 

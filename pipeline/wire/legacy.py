@@ -5,8 +5,6 @@ part of an older segment. A compressed entry holds a message set; its own offset
 last message inside, whose offsets are absolute in magic 0 and relative in magic 1.
 """
 
-from __future__ import annotations
-
 import itertools
 import struct
 import zlib

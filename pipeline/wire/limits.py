@@ -3,8 +3,6 @@
 They lie above what healthy clusters write. Anything larger is not read, and counts as "not judged", not as damage.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 MIB = 1 << 20

@@ -4,8 +4,6 @@ Source: `LogFileUtils`, `UnifiedLog.parseTopicPartitionName`, `Utils.abs`,
 `TransactionStateManager.partitionFor`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import lru_cache

@@ -4,8 +4,6 @@ If a batch begins at or below the end of its predecessor, one of the two has a w
 when it would exactly fill the gap before this batch, or when the next batch contradicts it too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pipeline.wire.batch import Damage

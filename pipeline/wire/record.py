@@ -3,8 +3,6 @@
 Source: `DefaultRecord`, `ControlRecordType`, `EndTransactionMarker`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 

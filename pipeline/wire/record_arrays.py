@@ -4,8 +4,6 @@ Source: `DefaultRecord`. A record is: length, attributes (1 byte), timestamp del
 length, value, header count, headers. All numbers are zig-zag varints, and the length -1 means null.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

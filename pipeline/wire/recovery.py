@@ -1,7 +1,5 @@
 """Walks a damaged or legacy part of a segment batch by batch, and finds the next valid batch after damage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import numpy as np

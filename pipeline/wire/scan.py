@@ -6,8 +6,6 @@ Python follows the lengths, and NumPy does the rest for a whole chunk at once. A
 `header.py` has the layout of a header. In an audit, `pipeline/bronze/ingest/chunk_rows.py` makes rows of the chunks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Decodes many batch headers at once from one piece of a segment."""
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The questions that people come with, asked of recordings. The outcome must be in the first ten lines."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

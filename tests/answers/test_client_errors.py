@@ -1,7 +1,5 @@
 """Exceptions are recognised in pasted text, and their pages name only detectors and classes that exist."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """`explain` names an error or a symptom only if the text states it, and otherwise lists the closest symptoms."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Outcomes that no recording has, and pasted texts. Each case changes one committed transaction in orders-0."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

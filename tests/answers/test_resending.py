@@ -1,7 +1,5 @@
 """The advice to send records again follows from whether they were written, and from nothing else."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The generated pages match the code, and the links, files and options that pages name exist."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -1,7 +1,5 @@
 """Structure that a reviewer would otherwise have to watch."""
 
-from __future__ import annotations
-
 import ast
 import configparser
 import re

@@ -1,7 +1,5 @@
 """The page of licences says what the packages' metadata say."""
 
-from __future__ import annotations
-
 from tools import licences
 
 

@@ -1,7 +1,5 @@
 """Every command of ours that the manual prints is accepted by the command line. Nothing is run."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from itertools import takewhile

@@ -1,7 +1,5 @@
 """Brokers for the tests of this folder, one version after the other."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path

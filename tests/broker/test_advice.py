@@ -1,7 +1,5 @@
 """Runs the advice for hanging transactions as it is printed. The next audit reports them as resolved."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime

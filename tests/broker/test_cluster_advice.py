@@ -1,7 +1,5 @@
 """Follows the advice that concerns a whole cluster, on three brokers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Kafka Connect with exactly-once source tasks, whose workers come and go: there is no false alarm."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The advice for a group that the coordinator deletes while its first offsets are pending (KAFKA-19163)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The example project of `docs/guides/ci.md` does what its page says."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Damages the files of a stopped broker, moves away what the advice names, and checks the started broker."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 The audits have the default tolerances. The tests that change the cluster come last.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """Transactional offset commits raise no false alarm when groups or clients disappear, or an admin intervenes."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import time

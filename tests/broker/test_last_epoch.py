@@ -1,7 +1,5 @@
 """A transaction that begins at epoch 32767 can neither end nor time out (KAFKA-20090)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Partitions move under clients, between disks and brokers: there is no false alarm, what hangs is found."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time

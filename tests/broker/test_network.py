@@ -1,7 +1,5 @@
 """One short life of each transaction version with late requests and wrong clocks, against what its client was told."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

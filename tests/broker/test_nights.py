@@ -3,8 +3,6 @@
 Each night must fetch, read and store exactly what the brokers got since the night before.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections import defaultdict

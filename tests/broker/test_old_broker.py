@@ -1,7 +1,5 @@
 """The advice for brokers before 3.0, on Kafka 2.8.1 with ZooKeeper."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

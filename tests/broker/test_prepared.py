@@ -1,7 +1,5 @@
 """Coordinators and leaders that fail between Prepare* and Complete*, under each transaction.version."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple

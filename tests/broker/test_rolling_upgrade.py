@@ -1,7 +1,5 @@
 """A rolling upgrade under load raises no false alarm, and a version counts only where the files prove it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path

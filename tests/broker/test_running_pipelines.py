@@ -1,7 +1,5 @@
 """Three incremental audits of real pipelines that keep running: Spark into Delta, Connect, relays and Kafka Streams."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Causes faults on a live broker, and compares the audit of its files with the broker's own answers."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

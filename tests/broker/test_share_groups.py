@@ -1,7 +1,5 @@
 """Share groups (KIP-932) beside transactions: their records are read, and there is no false alarm."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ BROKER_SOAK_SECONDS: how long it runs; 120 by default, 600 in `make reliability`
 BROKER_SOAK_SEED: repeats the choices of a run (not its timing); each run prints its own.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import threading

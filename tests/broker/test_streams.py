@@ -1,7 +1,5 @@
 """Kafka Streams under exactly_once_v2, instances that come and go, both group protocols: there is no false alarm."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Iterator

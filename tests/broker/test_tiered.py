@@ -1,7 +1,5 @@
 """Tiered storage (KIP-405): segments that exist only in remote storage raise no false alarm."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """Published incidents as whole copies, and their findings above `info`."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.detect.small import Small

@@ -4,8 +4,6 @@ Each case names the issue or the publication that described it. Where a verdict 
 CreateTime of user data or on an absence, the rules of this audit decide what can be said.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pipeline.replay.coordinator.transaction_state import COMPLETE_ABORT, PREPARE_ABORT

@@ -1,7 +1,5 @@
 """The application of the scenarios about clients: group `billing` writes an invoice for each order."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from confluent_kafka import Producer

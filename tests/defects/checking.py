@@ -1,7 +1,5 @@
 """Audits a recording, and compares the findings with its truth."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Steps with librdkafka that the scenarios about groups and compaction share."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 

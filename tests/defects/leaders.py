@@ -1,7 +1,5 @@
 """Moves the only partition of a topic between brokers, as an operator does."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Runs a scenario on real releases, and stores its recording."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import tarfile

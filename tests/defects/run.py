@@ -1,7 +1,5 @@
 """The brokers and programs of one run of a scenario."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path

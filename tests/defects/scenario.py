@@ -1,7 +1,5 @@
 """What a module of `scenarios` declares as its `SCENARIO`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from importlib import import_module
 from pathlib import Path

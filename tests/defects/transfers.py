@@ -1,7 +1,5 @@
 """The application of the scenarios about the transaction protocol: each transfer is a debit and a credit."""
 
-from __future__ import annotations
-
 import time
 
 from pipeline.settings.config import Config

@@ -1,7 +1,5 @@
 """Records that an unclean election lost are counted and named; what was sent again is not lost."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The launcher of this checkout, set up, and its wheel."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

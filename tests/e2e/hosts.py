@@ -4,8 +4,6 @@ It needs root. Each host lives until the pipe to its first process is closed, so
 running. The users exist only in the hosts' own `/etc/passwd`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

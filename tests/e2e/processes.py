@@ -1,7 +1,5 @@
 """Surroundings for the processes that these tests start: folders, environments and daemons."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """A standalone cluster whose worker has neither the driver's code, nor its folders, nor its AWS keys."""
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

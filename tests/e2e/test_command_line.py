@@ -1,7 +1,5 @@
 """The command line without a JVM: exit codes, one clear line, quick answers."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The part of the Kubernetes example that runs without a cluster: the step that gives the verdict."""
 
-from __future__ import annotations
-
 import json
 import runpy
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`spark-submit.sh` from the first start on a fresh machine to a run without any network."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """One run at a time on an output root, and no lock left by a killed one."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

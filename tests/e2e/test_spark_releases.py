@@ -3,8 +3,6 @@
 Each older Spark gets a virtual environment. If `AUDIT_PLATFORMS` names a folder, they are kept there for the next run.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The user's own Spark: its settings count, and a session that runs is used as it is."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

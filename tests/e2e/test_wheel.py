@@ -1,7 +1,5 @@
 """The installed wheel, far from the checkout."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """`spark-submit --deploy-mode cluster` on YARN: a ResourceManager and a NodeManager on the loopback interface."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

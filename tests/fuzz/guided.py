@@ -5,8 +5,6 @@ decoder's run and prints the input. `AUDIT_CORPUS` names a folder that keeps the
 `AUDIT_FUZZ_SECONDS` limits the time of each decoder. `python -m tests.fuzz.guided RUNS NAME ...` selects decoders.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -4,8 +4,6 @@ Bytes are changed blindly or field by field. The checksum of a batch is then cor
 check see the change. `AUDIT_FUZZ_COUNT` and `AUDIT_FUZZ_SEED` set the count and the seed.
 """
 
-from __future__ import annotations
-
 import collections
 import os
 import random

@@ -1,7 +1,5 @@
 """The decoders under test, each with small seeds that it reads."""
 
-from __future__ import annotations
-
 import struct
 import uuid
 from collections.abc import Callable

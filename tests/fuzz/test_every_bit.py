@@ -1,7 +1,5 @@
 """Cuts a segment of 16 KB at every byte, and flips one bit of each byte. `make reliability` flips every bit."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Runs the mutation loop, and checks that it would notice a crash."""
 
-from __future__ import annotations
-
 import pytest
 
 from pipeline.wire import record

@@ -1,7 +1,5 @@
 """Every byte of a damaged file is in a whole batch, or is skipped with a reason."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 

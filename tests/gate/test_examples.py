@@ -1,7 +1,5 @@
 """The examples in the documentation are valid YAML, accepted settings and working commands."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Answers in SQL on a terminal: a table where it fits, else row by row."""
 
-from __future__ import annotations
-
 import pytest
 
 from jobs.sql import format_table, format_to_width

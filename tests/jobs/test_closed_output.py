@@ -1,7 +1,5 @@
 """A closed standard output causes no stack trace and no misleading exit code."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

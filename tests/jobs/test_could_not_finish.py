@@ -1,7 +1,5 @@
 """What a person reads when a run breaks off: one line that names the innermost cause, wherever the trace goes."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

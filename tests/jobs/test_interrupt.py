@@ -1,7 +1,5 @@
 """Ctrl-C is reported as an interrupt, whatever Spark's cancelled jobs raise."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from pathlib import Path

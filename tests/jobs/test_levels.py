@@ -1,7 +1,5 @@
 """Each command runs with the packages of its level alone."""
 
-from __future__ import annotations
-
 import sys
 from importlib.metadata import packages_distributions, requires
 from pathlib import Path

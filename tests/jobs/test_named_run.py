@@ -1,7 +1,5 @@
 """What `show`, `report` and `gate` do with the stored run that they are given."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a run prints while it works."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

@@ -1,7 +1,5 @@
 """The default sample, and where its audit is written."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

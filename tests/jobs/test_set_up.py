@@ -1,7 +1,5 @@
 """What the set-up installs and remembers, and what it says where it cannot go on."""
 
-from __future__ import annotations
-
 import os
 import ssl
 import sys

@@ -5,8 +5,6 @@ Delta. A folder gets its name only when it is complete, and is then never fetche
 A test that cannot get Java or its JARs is skipped with the reason, but see `report_failed_download`.
 """
 
-from __future__ import annotations
-
 import filecmp
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Runs `blocked` in this process."""
 
-from __future__ import annotations
-
 import io
 import json
 from contextlib import redirect_stderr, redirect_stdout

@@ -1,7 +1,5 @@
 """Real Kafka brokers on loopback."""
 
-from __future__ import annotations
-
 import base64
 import random
 import signal

@@ -1,7 +1,5 @@
 """Producers and consumers of librdkafka."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Copies of log directories, made as `docs/guides/copying.md` describes."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import time

@@ -8,8 +8,6 @@ From 4.3.0 on it takes a partition that has no leader for a deleted one: it skip
 transaction complete (KAFKA-20734).
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 A rule only waits, as a busy machine would. It changes no value of the program.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator, Sequence

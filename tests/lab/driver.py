@@ -1,7 +1,5 @@
 """Runs a Java source file with the clients and Streams of a Kafka release. It needs a JDK."""
 
-from __future__ import annotations
-
 import select
 import subprocess
 from pathlib import Path

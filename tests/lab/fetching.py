@@ -1,7 +1,5 @@
 """Runs the job `fetch`, and writes records for it."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Both internal topics have 50 partitions of two replicas, so no broker has all, a
 CreateTime. Verification of partitions (KIP-890) is off, or no hang could be planted.
 """
 
-from __future__ import annotations
-
 import subprocess
 import threading
 import time

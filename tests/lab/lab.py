@@ -1,7 +1,5 @@
 """Audits copies of a running cluster, and compares the results with the brokers' own answers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

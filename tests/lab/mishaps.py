@@ -5,8 +5,6 @@ removes their evidence, and every mishap occurs once. Each night leaves a fetche
 read_committed consumer got. `tests/nights/test_recorded_mishaps.py` audits the recording.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

@@ -4,8 +4,6 @@ The old group coordinator confirms a marker first, and applies it later on its s
 late, it applies the marker to the offsets of the producer's next transaction.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A real PostgreSQL server on loopback, with the user and the password of the manual's examples."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

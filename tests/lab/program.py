@@ -1,7 +1,5 @@
 """Runs Kafka's Java programs and Python modules, each in a process of its own."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A proxy in front of brokers that delays or repeats single requests. It never changes a byte."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """Queries and changes a live cluster, through the admin API and Kafka's own tools."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping, Sequence

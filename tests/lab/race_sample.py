@@ -1,7 +1,5 @@
 """Records the sample `offset-race` on a real broker: `python -m tests.lab.race_sample FOLDER`."""
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from pathlib import Path

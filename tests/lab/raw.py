@@ -4,8 +4,6 @@ kafka-python encodes them; what no client would send (data without AddPartitions
 again, an old epoch) is sent from here.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from typing import Any, Protocol

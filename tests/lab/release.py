@@ -3,8 +3,6 @@
 The `README.md` of recording 54a describes each topic.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

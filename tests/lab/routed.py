@@ -1,7 +1,5 @@
 """Requests to whichever broker of a cluster they are for."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One broker with TLS, SASL and ACLs, and the stores and client.properties that fit it."""
 
-from __future__ import annotations
-
 import datetime
 import socket
 from collections.abc import Iterator, Mapping

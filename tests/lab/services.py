@@ -3,8 +3,6 @@
 A scenario moves each instance step by step, so what happens does not depend on timing.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 `samples/shop/README.md` tells the story, and says how each fault is provoked.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tempfile

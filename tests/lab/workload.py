@@ -1,7 +1,5 @@
 """Clients that write random transactions, and do nothing that Kafka forbids."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time

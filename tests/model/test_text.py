@@ -1,7 +1,5 @@
 """The sanitiser: nothing that a sink could act on goes through."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import unicodedata

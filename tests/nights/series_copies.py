@@ -1,7 +1,5 @@
 """Writes the nightly copies of a simulated cluster. A segment keeps its name and its bytes from night to night."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from functools import lru_cache
 from itertools import pairwise

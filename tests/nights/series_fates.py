@@ -3,8 +3,6 @@
 The times are seconds since the cluster began. Night `n` is copied at about `200 * (n + 1)`.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from pathlib import Path

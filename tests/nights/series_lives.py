@@ -1,7 +1,5 @@
 """Generates busy clusters, whose partitions hold so many markers that a night forgets most of them."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import suppress

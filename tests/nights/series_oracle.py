@@ -14,8 +14,6 @@ With transaction version 2 and logs from which nothing is removed, only one diff
 marker in `is_planted`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Set
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Series share their Spark jobs (`tests.support.shared_frames`). `test_series_audits.py` has whole audits.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """What people see of three incremental nights of the shop, compared with one full audit of the last copy."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -4,8 +4,6 @@ One audit is stopped at all commit points at once: the output is copied at each 
 would leave. One further test uses a real `kill -9`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Whatever goes wrong between the nights of the shop, the history has the rows of one full audit, and no gap hides."""
 
-from __future__ import annotations
-
 import shutil
 from collections import Counter
 from itertools import accumulate

@@ -3,8 +3,6 @@
 `mishaps.tar.xz` is the recording of seed 18. A second test records a new series, by default with a random seed.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -3,8 +3,6 @@
 AUDIT_NIGHTS sets the number of seeds.
 """
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import NamedTuple

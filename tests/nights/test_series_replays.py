@@ -4,8 +4,6 @@ Each log is copied at its own moment, and the overlap is so short that a night f
 number of seeds for the tests marked `full`. `series_oracle.py` says what the same results are.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The recorded services, cut into nights, get the findings of one full audit."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from itertools import accumulate

@@ -4,8 +4,6 @@ The nights are compared with full audits, so these have to be right. Here the si
 has lost. AUDIT_NIGHTS sets the number of seeds for the test marked `full`.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """One audited output for everything below: a hanging transaction, group offsets, and a night before."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The output that the manual quotes is what its commands print now."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A notebook whose output root is mistyped says so, not that a view is missing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Every notebook runs on one audited output."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The pages of docs as a site: every link holds, every page is there, nothing comes from the network."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

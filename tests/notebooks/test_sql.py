@@ -1,7 +1,5 @@
 """Every query of docs/guides/sql.md runs on one audited output."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

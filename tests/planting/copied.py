@@ -1,7 +1,5 @@
 """Copies a recording so that single batches can be edited."""
 
-from __future__ import annotations
-
 import shutil
 import struct
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What is left of a `LossyCluster` when somebody looks: after the cleaner, retention, stale replicas and ACLs."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ and `TransactionMarkerChannelManager`, so that whatever it writes is legal: what
 `model_faults`. Each broker stamps its own clock, some ms off. Times are ms.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 import random

@@ -8,8 +8,6 @@ never loses its marker in a partition to which it wrote nothing. Under version 2
 commit that lists its partition.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter, defaultdict
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Clients of the model: what applications do to a cluster in ordinary and in hard life."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass, field

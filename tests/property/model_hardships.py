@@ -5,8 +5,6 @@ All of it is legal, so the audit must report no fault (`TransactionStateManager.
 KIP-890).
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ A copy has a moment for each broker and partition: one for all after a clean sto
 many as there are files when it is taken while the brokers run.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass

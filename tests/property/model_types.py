@@ -1,7 +1,5 @@
 """Rows and states of the model of a cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What must hold for the findings about an `AgedCluster`. Each check compares them with what the simulation did."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum

@@ -3,8 +3,6 @@
 Any follower may fall behind at any moment, and a broker that leads nothing may stop. Times are ms after `NOW_MS`.
 """
 
-from __future__ import annotations
-
 import base64
 import random
 import struct

@@ -1,7 +1,5 @@
 """Answers for an `AgedCluster` in place of a `Client`, and runs the jobs `fetch` and `blocked` against it."""
 
-from __future__ import annotations
-
 import base64
 import io
 import json

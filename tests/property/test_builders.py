@@ -1,7 +1,5 @@
 """The encoders against bytes and checksums of a published dump (strimzi debugging session 010)."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

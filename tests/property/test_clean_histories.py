@@ -1,7 +1,5 @@
 """Clean lives of the model, copied in every way, raise no false alarm. Minor health findings are allowed."""
 
-from __future__ import annotations
-
 import random
 from itertools import chain
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The model itself: the same seed gives the same history, lives are rough, faults find a place."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A fault planted into a life of the model is found, and nothing else is reported."""
 
-from __future__ import annotations
-
 import random
 from functools import cache
 from itertools import islice, product

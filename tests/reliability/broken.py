@@ -1,7 +1,5 @@
 """Breaks one rule for a whole pytest run: `-p tests.reliability.broken`, with AUDIT_BREAK set to its name."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Any

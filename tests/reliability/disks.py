@@ -1,7 +1,5 @@
 """Runs commands on a small tmpfs in mount and user namespaces of their own, so that the disk can really be full."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

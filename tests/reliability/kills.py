@@ -6,8 +6,6 @@ commits. What each kill leaves is copied. At the end, the same run is repeated o
 and has to give the result of an undisturbed run. An earlier run in the output has to keep its files throughout.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

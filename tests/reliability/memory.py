@@ -4,8 +4,6 @@ Each number is a count of partitions, which hold hard links to one segment of 10
 number is one segment of 1 GiB without an index, which a single worker reads from end to end.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from pathlib import Path

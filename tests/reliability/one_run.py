@@ -3,8 +3,6 @@
 POINT is empty, or `before TABLE` or `after TABLE`.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

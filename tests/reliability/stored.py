@@ -1,7 +1,5 @@
 """Reads what a run left in an output, without Spark, and compares it with an undisturbed run."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

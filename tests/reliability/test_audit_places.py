@@ -1,7 +1,5 @@
 """The audit on disks that are full or read-only."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

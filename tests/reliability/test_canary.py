@@ -3,8 +3,6 @@
 `tests/fuzz/test_mutate.py` checks the same for a decoder that crashes.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pipeline.detect import duplicate_batch

@@ -5,8 +5,6 @@ would leave. `python -m tests.reliability.kills FOLDER` uses real kills througho
 `make test-full` takes three of these copies, and `make reliability` all.
 """
 
-from __future__ import annotations
-
 import shutil
 import signal
 from pathlib import Path

@@ -4,8 +4,6 @@ The tests audit a bucket at Spark's most detailed log levels, with its event log
 `tests/storage/test_two_nights.py` searches for the keys of each store, and `tests/broker/test_fetch.py` for Kafka's.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

@@ -1,7 +1,5 @@
 """The same input gives the same answer, whatever the process, the place and the clock."""
 
-from __future__ import annotations
-
 import os
 import random
 import shutil

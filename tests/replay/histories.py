@@ -1,7 +1,5 @@
 """A short notation for the records of one transactional id, and their replay."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from pipeline.replay.coordinator.state_machine import CoordinatorStep, IdOwner, IdReplay

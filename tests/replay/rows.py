@@ -1,7 +1,5 @@
 """Decoded batches with defaults, for replay without bytes."""
 
-from __future__ import annotations
-
 from pipeline.wire.batch import NO_SEQUENCE, Batch, increment_sequence
 
 ABORT, COMMIT = 0, 1

@@ -1,7 +1,5 @@
 """Time that passed for certain at a coordinator, whose clock may have jumped."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

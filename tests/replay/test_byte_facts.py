@@ -1,7 +1,5 @@
 """Facts of Kafka's own tests of bytes: markers, control records, batches, and records of the newer coordinator."""
 
-from __future__ import annotations
-
 import struct
 from typing import NamedTuple
 

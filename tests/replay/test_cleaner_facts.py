@@ -5,8 +5,6 @@ no gap, and only the open and aborted transactions of the case. It must not comp
 lists transactions whose data were removed.
 """
 
-from __future__ import annotations
-
 import struct
 from operator import attrgetter
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Rows numbered by what they hold."""
 
-from __future__ import annotations
-
 import numpy as np
 from hypothesis import given
 from hypothesis import strategies as st

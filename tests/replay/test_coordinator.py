@@ -1,7 +1,5 @@
 """The coordinator's state machine: violations, the causes of records, and failed appends."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

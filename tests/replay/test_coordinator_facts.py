@@ -4,8 +4,6 @@ A refusal leaves nothing in a log, so its case checks that the refused record wo
 the first record of the case, as compaction would have left it, or with a new id.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import pytest

@@ -1,7 +1,5 @@
 """An id's records as transactions and as ownership of producer ids."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

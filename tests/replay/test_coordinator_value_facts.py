@@ -1,7 +1,5 @@
 """Facts of Kafka's `TransactionLogTest`: records of `__transaction_state` in, what they say out."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any, NamedTuple
 

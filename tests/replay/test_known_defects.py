@@ -1,7 +1,5 @@
 """Advice names the defects that may be behind a finding, and none that its brokers are proven to have fixed."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 What counts is the work: how many numbers pass through arrays, and how many transactions are looked at one by one.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

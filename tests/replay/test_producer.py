@@ -1,7 +1,5 @@
 """Partition transactions and irregular steps. Each irregular history stands next to a similar regular one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """Pseudonyms keep only those properties of a name that the rules need."""
 
-from __future__ import annotations
-
 import pickle
 
 import pytest

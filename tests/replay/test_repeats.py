@@ -1,7 +1,5 @@
 """Which records were probably sent twice, and which values only come again."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import pytest

@@ -1,7 +1,5 @@
 """A truncated index keeps its old entries after the new end until others are written over them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Which version a format proves of which broker, and which defects that excludes."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

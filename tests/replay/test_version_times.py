@@ -1,7 +1,5 @@
 """From when to when feature levels and formats prove a version of all brokers."""
 
-from __future__ import annotations
-
 import pytest
 
 from pipeline.replay.log_coverage import NEVER

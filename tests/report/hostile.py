@@ -1,7 +1,5 @@
 """Two hundred texts for ids, topics and file names, which a browser, shell or terminal could interpret."""
 
-from __future__ import annotations
-
 _SEEDS = (
     "<script>alert(1)</script>",
     "</script><script>alert(1)</script>",

@@ -1,7 +1,5 @@
 """Renders the reports of a made-up run."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Sequence

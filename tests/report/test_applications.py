@@ -1,7 +1,5 @@
 """The view of an application on the page, in `show`, in a notebook's cell and in `metrics.prom`."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

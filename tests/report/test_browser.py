@@ -1,7 +1,5 @@
 """The page in a real browser: no errors, filters, keyboard, hostile ids, ten thousand findings."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Findings that have one cause, such as a hanging transaction and the partition that it blocks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which findings count as missing, as false alarms, and as too certain."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The files of a run are written whole or not at all, and have the same bytes every time."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

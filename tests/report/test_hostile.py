@@ -3,8 +3,6 @@
 Each report is parsed back. Its structure has to be the same as with harmless names.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """The pictures and the health checklist, from tables that are small enough to verify each number."""
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 from itertools import product

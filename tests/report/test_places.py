@@ -1,7 +1,5 @@
 """`report` and `gate` on disks that are full or read-only."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

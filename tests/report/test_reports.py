@@ -1,7 +1,5 @@
 """What the page, `summary.md`, `junit.xml` and the screen say: where to begin, what changed, and what is unknown."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from xml.etree import ElementTree

@@ -1,7 +1,5 @@
 """The layout of the screen. `test_reports.py` checks what it says together with the other reports."""
 
-from __future__ import annotations
-
 import io
 import re
 import shlex

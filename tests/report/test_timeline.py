@@ -1,7 +1,5 @@
 """The timeline of a finding is the whole transaction, in every partition, and it is bounded."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The page's trend over the kept runs."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -1,7 +1,5 @@
 """`runs/latest`, and `metrics.prom` as Prometheus' own parsers read it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

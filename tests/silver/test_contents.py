@@ -1,7 +1,5 @@
 """`deep: true` through Spark: records that stand twice are found, and what users wrote stays in the log."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Which transactional records `content_duplicate` may take for committed."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

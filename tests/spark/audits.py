@@ -1,7 +1,5 @@
 """Runs audits in the shared session."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """More faults than become findings: exact counts, no false finding, and no run that passes."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import Counter

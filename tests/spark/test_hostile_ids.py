@@ -1,7 +1,5 @@
 """Whatever an id holds, a shell reads it as one word."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

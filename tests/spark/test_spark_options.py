@@ -1,7 +1,5 @@
 """The user's options after --spark win, and what cannot work is refused before a JVM starts."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

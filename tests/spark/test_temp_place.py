@@ -1,7 +1,5 @@
 """Where the JVM puts temporary files, and what is said when there is no place for them."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """An audit changes the settings of a running session only while it runs."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from unittest import mock

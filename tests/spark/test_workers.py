@@ -1,7 +1,5 @@
 """What Python workers of a local run import, and the Parquet files that they write."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

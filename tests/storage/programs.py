@@ -1,7 +1,5 @@
 """Installs the servers of stores into the tests' cache, once. `python -m tests.storage.programs` does that for CI."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -4,8 +4,6 @@
 aborted, and suppressed `write_outside_transaction` in `h-topic-1`. Never write these archives with newer code.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from shutil import unpack_archive

@@ -1,7 +1,5 @@
 """Runs servers on loopback: any command, SeaweedFS as a real S3 server, and a proxy that breaks connections."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

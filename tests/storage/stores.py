@@ -3,8 +3,6 @@
 Each comes with variables that give every client its endpoint and dummy credentials. So none looks for a cloud identity.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import json

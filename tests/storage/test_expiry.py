@@ -1,7 +1,5 @@
 """Old and unfinished runs leave an output, and a completed run never lacks rows."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from unittest import mock

@@ -1,7 +1,5 @@
 """Users may run OPTIMIZE, DELETE and VACUUM, with `deltalake` or with Spark, and both read what the audit reads."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """An output on S3, with faults: against moto, and in the full run against SeaweedFS."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

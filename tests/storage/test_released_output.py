@@ -1,7 +1,5 @@
 """An output of each released version opens whole and goes on with the next night."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

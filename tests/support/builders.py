@@ -8,8 +8,6 @@ The files of a log directory and their sidecars are in `tests/support/log_layout
 The members and assignments of groups are in `tests/support/group_records.py`.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

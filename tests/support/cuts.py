@@ -3,8 +3,6 @@
 Every log ends at its own moment. Sidecars may be older, newer or missing, and checkpoints may be older.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import struct

@@ -5,8 +5,6 @@ Used by the model of a cluster, by planted faults and by benchmarks. Sidecar lay
 `LeaderEpochCheckpointFile`, `PartitionMetadataFile` of Apache Kafka.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Applies the manual's rule for the metrics of several runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pipeline.storage.tables import stored

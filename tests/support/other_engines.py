@@ -1,7 +1,5 @@
 """Runs the files with the history views of an output in DuckDB and in plain Spark, as the manual says."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """Plants one fault into a copy of a real recording. `PLANTS` names each fault and the recording that suits it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple

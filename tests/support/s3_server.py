@@ -3,8 +3,6 @@
 `setup.cfg` names the parts of moto that this needs; its extra `moto[server]` brings thirty packages for other services.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

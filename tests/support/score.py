@@ -1,7 +1,5 @@
 """Compares findings with the `expect.json` of a recording, by the rules of `pipeline.report.expectation`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ One transaction of `payments-1` in two partitions, all in order: every expectati
 change rows, files or the summary and check what the gate says.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 from collections import defaultdict

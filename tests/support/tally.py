@@ -1,7 +1,5 @@
 """Recall and precision of each detector over planted faults."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

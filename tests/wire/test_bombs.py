@@ -1,7 +1,5 @@
 """Decompression bombs, forged sizes and broken streams are refused with little memory and time."""
 
-from __future__ import annotations
-
 import resource
 import struct
 import time

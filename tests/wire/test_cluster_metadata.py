@@ -1,7 +1,5 @@
 """Feature levels in the log of the controllers and in its snapshots."""
 
-from __future__ import annotations
-
 import pytest
 
 from pipeline.wire.errors import WireError

@@ -1,7 +1,5 @@
 """Only keyed hashes of contents leave the decoder."""
 
-from __future__ import annotations
-
 import pytest
 
 from pipeline.wire.content import DIGEST_BYTES, hash_contents

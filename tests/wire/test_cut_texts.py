@@ -1,7 +1,5 @@
 """A dump whose end was cut off is reported. One that only lacks its last line feed is not."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Dump texts of all versions, as people paste them into tickets."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections import Counter

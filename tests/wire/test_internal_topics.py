@@ -1,7 +1,5 @@
 """Records of `__transaction_state` and `__consumer_offsets`."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

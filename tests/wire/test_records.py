@@ -1,7 +1,5 @@
 """Records, markers, and decompression within bounds."""
 
-from __future__ import annotations
-
 import struct
 import zlib
 

@@ -1,7 +1,5 @@
 """Indexes, snapshots, checkpoints and names."""
 
-from __future__ import annotations
-
 import struct
 from pathlib import Path
 

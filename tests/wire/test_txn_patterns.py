@@ -1,7 +1,5 @@
 """Transaction records that are decoded by their patterns equal those that are decoded one by one."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from unittest import mock

@@ -1,7 +1,5 @@
 """Reads orders and writes an invoice for each. With FAULTY=1 it commits its offsets outside of the transaction."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

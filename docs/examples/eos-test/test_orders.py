@@ -1,7 +1,5 @@
 """The application works off all orders although it is killed twice. The gate checks what it wrote."""
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import signal

@@ -1,7 +1,5 @@
 """Says that a group has passed aborted records. The logs do not show the isolation level of its consumers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 import pyarrow as pa

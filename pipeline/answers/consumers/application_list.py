@@ -1,7 +1,5 @@
 """Prints the applications of a run as a list, for `show` without a question and for `show applications`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from rich.console import Console

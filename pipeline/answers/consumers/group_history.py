@@ -1,7 +1,5 @@
 """What happened to a consumer group in the past: rebalances, offsets that went back, and offsets that were removed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 

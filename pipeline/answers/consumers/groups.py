@@ -12,8 +12,6 @@ For example, orders-0 has a committed record at offset 0 and its marker at offse
 *warning*. The answer begins with the warnings, or with CLEAR if there is none. The details follow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

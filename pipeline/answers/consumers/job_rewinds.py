@@ -1,7 +1,5 @@
 """Where the offset of a Spark job went back or was lost between two finished batches, and what follows from that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

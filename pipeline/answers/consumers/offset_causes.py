@@ -4,8 +4,6 @@
 keeps its defaults and all causes stay open.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.answers.answer import Cause, decide

@@ -1,7 +1,5 @@
 """Where a Spark job stands in each partition. Its view follows this answer, with the findings and the doubts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pipeline.answers.answer import Aside, Fact, Part, Word

@@ -10,8 +10,6 @@ The log had reached 41 when Spark found its end at 21. So the transaction at 21 
 or if its marker is at 41 or later. That is no proof: a log that was cut at 21 can have got such a transaction since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

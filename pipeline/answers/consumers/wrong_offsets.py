@@ -1,7 +1,5 @@
 """Warns whoever asks about a group whose coordinator serves a wrong offset, or about its input or its producers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from pipeline.answers.answer import Fact, Part, Word

@@ -1,7 +1,5 @@
 """Finds the errors of Kafka's clients in a text, and writes the page of an error."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect
 from collections import defaultdict

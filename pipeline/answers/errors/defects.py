@@ -1,7 +1,5 @@
 """Finds the known defects that a text names or whose log lines it holds, and writes the page of a defect."""
 
-from __future__ import annotations
-
 import re
 
 from pipeline.answers.answer import Aside, Fact, SubjectAnswer

@@ -1,7 +1,5 @@
 """Reads the files in `catalogue`, and builds the causes that they list."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from importlib.resources import files

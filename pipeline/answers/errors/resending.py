@@ -1,7 +1,5 @@
 """Decides whether the records of an error must be sent again. No entry of the catalogue gives that advice itself."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 

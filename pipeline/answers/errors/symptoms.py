@@ -1,7 +1,5 @@
 """Finds the symptom that people describe in their own words, before they know an error or a detector."""
 
-from __future__ import annotations
-
 import re
 from string import Template
 from typing import Any, NamedTuple

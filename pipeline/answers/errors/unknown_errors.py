@@ -1,7 +1,5 @@
 """Notices that a pasted text shows an error which the catalogue does not know."""
 
-from __future__ import annotations
-
 import re
 
 from pipeline.answers.answer import Fact, SubjectAnswer, Word

@@ -1,7 +1,5 @@
 """The answer of `blocked`: the audit's findings and verdict, made of one visit to a running cluster."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import KW_ONLY, asdict, dataclass, field, replace

@@ -1,7 +1,5 @@
 """Prints hanging transactions on a terminal: a table with one line for each, and then their steps, each only once."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace

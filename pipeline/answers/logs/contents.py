@@ -1,7 +1,5 @@
 """Counts what the offsets of a log hold, as a read_committed consumer finds them."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Whether readers of a partition or topic are blocked, and what the last offsets hold."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import chain

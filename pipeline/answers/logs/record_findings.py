@@ -1,7 +1,5 @@
 """Names the findings whose ranges hold one record."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import itemgetter
 

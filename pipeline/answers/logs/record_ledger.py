@@ -3,8 +3,6 @@
 A run without a ledger has no rows in its tables, so nothing is said about it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Any

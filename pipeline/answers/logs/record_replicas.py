@@ -1,7 +1,5 @@
 """Says what each replica holds at an offset, where the replayed one does not speak for all of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import itemgetter
 

@@ -1,7 +1,5 @@
 """Explains what happened to the record at one offset."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pyarrow.compute as pc

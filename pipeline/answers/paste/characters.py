@@ -1,7 +1,5 @@
 """Undoes what terminals, editors, chats and log shippers do to the characters of a text."""
 
-from __future__ import annotations
-
 import html
 import re
 

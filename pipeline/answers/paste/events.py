@@ -1,7 +1,5 @@
 """Turns a pasted text into log events, and puts them in the order in which they were logged."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

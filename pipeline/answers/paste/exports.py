@@ -1,7 +1,5 @@
 """Takes the log lines out of JSON and CSV, as loggers, container runtimes and log services write them."""
 
-from __future__ import annotations
-
 import csv
 import json
 import re

@@ -1,7 +1,5 @@
 """Reads the file of `show --from`."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import re

@@ -1,7 +1,5 @@
 """Splits a text into lines, and takes off what mail programs and log collectors put before each line."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

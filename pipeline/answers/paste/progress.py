@@ -4,8 +4,6 @@ A report may be JSON, a Python dict, or a string within a JSON record. Each of i
 So this looks for its parts, and does not parse the whole.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import accumulate

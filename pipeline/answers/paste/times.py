@@ -1,7 +1,5 @@
 """Reads the time of a log line. Only a time with a date and a zone can be compared with Kafka's logs."""
 
-from __future__ import annotations
-
 import re
 from datetime import date
 from typing import NamedTuple

@@ -17,8 +17,6 @@ batches and markers in the partitions (`silver.partition_txn`) still tell a part
 tables, such as `{"producer_id": [7]}`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator
 from itertools import chain

@@ -1,7 +1,5 @@
 """How a transaction ended, and why it was aborted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pipeline.answers.answer import Cause, Explanation, Fact, Word, decide, weigh

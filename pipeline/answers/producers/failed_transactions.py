@@ -4,8 +4,6 @@ A transaction that never reached a broker leaves no trace. So neither the last t
 is nearest in time has to be the failed one. Times can only rule a transaction out.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """What happened to a transactional id between its transactions: new producers, new producer ids, and expiry."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

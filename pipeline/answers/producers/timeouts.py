@@ -1,7 +1,5 @@
 """Totals the transactions that timed out, and the records that were aborted with them."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field

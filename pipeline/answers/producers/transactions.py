@@ -1,7 +1,5 @@
 """Whose a transaction is, until when it stays open, and what to do about an open one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.answers.answer import Cause, Fact, Part, Word, decide, weigh

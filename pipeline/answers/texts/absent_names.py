@@ -1,7 +1,5 @@
 """Answers for a group or transactional id that a text names, but that the internal topics do not hold."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pipeline.answers.answer import Cause, Fact, Part, Word, decide, weigh

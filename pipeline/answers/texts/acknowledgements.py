@@ -1,7 +1,5 @@
 """Finds the offsets that a producer was told in a pasted text, and notices one that it was told several times."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence

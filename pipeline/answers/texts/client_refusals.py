@@ -1,7 +1,5 @@
 """Compares librdkafka's lines about a refused batch with the log. Users of a managed cluster have no broker's line."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple

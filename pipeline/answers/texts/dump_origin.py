@@ -1,7 +1,5 @@
 """Checks whether a pasted dump shows the logs of a run. Clusters share producer ids and names of topics."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence

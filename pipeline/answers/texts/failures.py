@@ -1,7 +1,5 @@
 """Finds the failures of producers in a pasted text, and the writer of each."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

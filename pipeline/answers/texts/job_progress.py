@@ -1,7 +1,5 @@
 """Says what the logs hold at the offsets of a pasted progress report of a Spark job."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.answers.answer import Fact, Word

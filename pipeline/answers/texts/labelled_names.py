@@ -1,7 +1,5 @@
 """Finds the transactional ids and groups that a line labels as such. They may contain blanks, as Flink's ids do."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from itertools import islice

@@ -1,7 +1,5 @@
 """Finds partitions, offsets and ids in pasted text: logs of clients and brokers, and the tables of Kafka's tools."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """What a pasted table or dump shows by itself, without an audit."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from pipeline.answers.answer import Fact, SubjectAnswer

@@ -1,7 +1,5 @@
 """Answers a pasted text from a run: each subject that it names, and then each error that it holds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 

@@ -3,8 +3,6 @@
 Source: `ProducerAppendInfo.checkSequence`.
 """
 
-from __future__ import annotations
-
 import re
 from enum import StrEnum
 from operator import itemgetter

@@ -1,7 +1,5 @@
 """Reads from a consumer's log where it lost its position and where it continued. The commits do not show that."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence

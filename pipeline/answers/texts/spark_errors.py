@@ -1,7 +1,5 @@
 """Reads a job's offsets from the data-loss messages of Spark's Kafka source, and compares them with the logs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

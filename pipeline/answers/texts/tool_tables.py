@@ -1,7 +1,5 @@
 """Reads pasted tables of kafka-transactions.sh and kafka-consumer-groups.sh, and says what each row shows alone."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -66,8 +66,6 @@ Refuted by: Knowledge about the application that explains the counts. Each findi
 # Tests: `tests/applications/by_count/test_faulty_services.py`, `tests/applications/by_count/test_legal_services.py`,
 # `tests/applications/by_count/test_transactional_skips.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pipeline.applications.by_count.assessment import assess_applications

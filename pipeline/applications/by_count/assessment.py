@@ -4,8 +4,6 @@ The detectors `application_offsets` and `declared_application` both describe thi
 a count. Spark answers each query once in a run, however often the value is asked for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -29,8 +29,6 @@ topic.
 # Tests: `tests/applications/by_count/test_faulty_services.py`, `tests/applications/by_count/test_recorded_services.py`,
 # `tests/nights/test_compacted_counts.py`.
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import replace
 from enum import Enum, auto

@@ -40,8 +40,6 @@ topic.
 # Tests: `tests/applications/by_id/pipelines/test_delivery_cases.py`,
 # `tests/applications/by_id/pipelines/test_delivery_property.py`.
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter

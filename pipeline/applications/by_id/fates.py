@@ -14,8 +14,6 @@ records, or by the offsets that a table has stored. "By id" and "By offset" mark
 `comparison.py` has the condition of each fate.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -1,7 +1,5 @@
 """The error that ends the comparison of one pipeline, while the others go on."""
 
-from __future__ import annotations
-
 from schemas.delivery import DeliveryObstacle
 
 

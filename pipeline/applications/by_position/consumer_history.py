@@ -45,8 +45,6 @@ Refuted by: The consumer's own log. Each finding says what else would explain th
 
 # Tests: `tests/applications/by_position/test_consumer_history.py`, `tests/applications/test_assumptions.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import attrgetter
 

@@ -4,8 +4,6 @@ Which detector reports a loss or a repeat depends on the declaration. So this ad
 changes only their words: the cause is never proven, and the damage is as certain as before.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

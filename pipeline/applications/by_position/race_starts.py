@@ -16,8 +16,6 @@ The usual loop also asks for the committed offsets after each abort, so that is 
 does not go back skips the same records. So such a start counts only in a group that usually goes back correctly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -25,8 +25,6 @@ Refuted by: A job that reads another cluster, or that now uses another checkpoin
 
 # Tests: `tests/applications/by_position/test_spark_jobs.py`.
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 

@@ -3,8 +3,6 @@
 `changelog_owners.py` decides from that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from operator import attrgetter
 from typing import NamedTuple

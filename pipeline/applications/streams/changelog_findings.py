@@ -1,7 +1,5 @@
 """The findings of `streams_state` that need only the logs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 from operator import attrgetter

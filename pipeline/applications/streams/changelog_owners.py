@@ -23,8 +23,6 @@ For example, the applications `shop` and `shop-paid` exist, and the topic above 
 Tests: `tests/applications/streams/test_changelog_rules.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from enum import Enum, auto
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Reads from the settings of a changelog what kind of store it has, and whether they endanger it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 

@@ -1,7 +1,5 @@
 """Makes the rows of `silver.changelog`: whether each changelog can still rebuild its store."""
 
-from __future__ import annotations
-
 from functools import cached_property
 from operator import attrgetter
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A store can differ from its changelog for innocent reasons: it may belong to ano
 of the logs. So a difference counts only after both are excluded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 

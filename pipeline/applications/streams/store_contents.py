@@ -4,8 +4,6 @@ Tasks read changelogs and stores as streams, and pass on only keyed hashes. Spar
 so neither a store nor a changelog has to fit into memory. The driver gets one row of counts for each.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 Deleting a task's folder removes all its stores. So that is advised only if each can be rebuilt from its changelog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial

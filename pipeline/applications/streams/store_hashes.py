@@ -1,7 +1,5 @@
 """Reads changelogs and stores in tasks, as streams. Only keyed hashes of their keys and values leave this module."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from enum import IntEnum

@@ -32,8 +32,6 @@ Refuted by: A topic that is named like a changelog but is not one, or results th
 
 # Tests: `tests/applications/streams/test_streams_state.py`, `tests/applications/streams/test_correct_applications.py`.
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterator
 from operator import attrgetter

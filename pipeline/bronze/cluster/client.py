@@ -5,8 +5,6 @@ connection manager reports every failed login as a timeout, and logs passwords a
 FindCoordinator is never sent: it creates the internal topics.
 """
 
-from __future__ import annotations
-
 import io
 import math
 import os

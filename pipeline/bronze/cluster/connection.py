@@ -1,7 +1,5 @@
 """Where a cluster is and how to log in to it."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

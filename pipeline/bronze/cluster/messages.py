@@ -1,7 +1,5 @@
 """What is asked of brokers and what they answer, as plain values that can be pickled."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from enum import Enum

@@ -3,8 +3,6 @@
 FindCoordinator can create that topic. So every broker is asked, and all but the coordinator refuse.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence

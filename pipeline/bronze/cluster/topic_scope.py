@@ -7,8 +7,6 @@ A fetch goes through these steps:
 The first positions say which records are due. The last ones show whether a group has moved, forward or back.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -3,8 +3,6 @@
 `pipeline.gold.certainty.decision` says how certain a finding from an export or an edited text can be.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from pathlib import PurePosixPath

@@ -3,8 +3,6 @@
 The input is listed as a run lists it, so archives and remote storage are looked into too.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 from collections.abc import Iterator

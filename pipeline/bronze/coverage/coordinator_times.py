@@ -1,7 +1,5 @@
 """Finds out when the coordinators wrote."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from operator import attrgetter

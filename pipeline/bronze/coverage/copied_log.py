@@ -10,8 +10,6 @@ it up to offset 300:
 Only an offset below `deleted_below` is known to be gone. Only from `complete_from` on is a missing record evidence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 

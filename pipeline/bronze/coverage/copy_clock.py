@@ -1,7 +1,5 @@
 """Says when a copy began, and checks the clock of the machine that made it against the brokers' clocks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts

@@ -1,7 +1,5 @@
 """What an audit could not check, as values from which the sentences of the reports are made."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 They are not findings, but a run that did not mention them would look clean.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial

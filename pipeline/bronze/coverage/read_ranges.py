@@ -5,8 +5,6 @@ A missing record is evidence only inside that range. `replica_facts` decides whe
 The result is a `Coverage` (`pipeline/replay/log_coverage.py`), which the rules about markers and hangs ask.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Describes what a run read, and what it could not judge."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter

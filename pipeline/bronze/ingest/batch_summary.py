@@ -1,7 +1,5 @@
 """Makes `bronze.batch_summary` while a task holds the batches, so that later queries need not read them all again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Sums up for the driver what the tasks of an ingest found in the segments."""
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator

@@ -4,8 +4,6 @@ A data partition gives one row for each batch header. The coordinators' topics g
 (`record_rows.py`). `pipeline/run/stages/ingest.py` stores the rows, and the replays in `pipeline/silver` read them.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pyarrow as pa

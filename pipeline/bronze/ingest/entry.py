@@ -4,8 +4,6 @@ That table has many columns, so a batch has a high fixed cost, and most files ha
 `EntryRows`, and `join_entries` makes one batch of those of many files.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ cluster exist several times. Every file is still read, and its indexes are check
 those of the file that was just decoded, the rows are the same too, except for the ids of segment and replica.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise
 from typing import NamedTuple

@@ -4,8 +4,6 @@ These records prove broker versions (`pipeline.replay.version_bounds`). They rea
 table has to be read again.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

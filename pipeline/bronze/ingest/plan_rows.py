@@ -1,7 +1,5 @@
 """Builds the bronze rows that are known from planning: checkpoints, leader epochs and unreadable paths."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import pyarrow as pa

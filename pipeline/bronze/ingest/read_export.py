@@ -1,7 +1,5 @@
 """Reads one partition of an exported internal topic into bronze rows."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ It decides which decoder a file needs, and turns damage into rows. For a log seg
 the bytes into chunks of batches, and `chunk_rows.py` makes rows of each chunk.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator
 from functools import partial

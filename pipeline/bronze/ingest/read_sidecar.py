@@ -1,7 +1,5 @@
 """Reads the entries of producer snapshots, transaction indexes and fetched lists of aborts as rows."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from itertools import batched

@@ -1,7 +1,5 @@
 """Reads a section of a dump text, or a part of it, into the same bronze rows that the dumped file would give."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

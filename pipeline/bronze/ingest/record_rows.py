@@ -1,7 +1,5 @@
 """Converts records of `__transaction_state` and `__consumer_offsets` to bronze rows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

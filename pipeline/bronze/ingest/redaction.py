@@ -4,8 +4,6 @@ Every row that is read passes `redact_batch` before it is written, and what the 
 `redact_plan`. So tables, files, pages, logs and messages are made of pseudonyms and nothing else.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ The previous run has a scan row for each segment, with the position and the chec
 still has that batch at that position, reading goes on behind it. Otherwise the file is read from its beginning.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Collects statistics of a part of a segment chunk by chunk, and merges the parts of a file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from itertools import pairwise
 from operator import attrgetter, itemgetter

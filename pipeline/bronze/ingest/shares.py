@@ -1,7 +1,5 @@
 """Sends each Spark task its share of the files as a row, so that no closure grows with the input."""
 
-from __future__ import annotations
-
 import pickle
 import zlib
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Divides the input into tasks, each a file or a part of a large one, and balances them over the cores."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The next step is `read_file.py`, which has `pipeline.wire` decode each file. Spa
 they start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pyarrow as pa

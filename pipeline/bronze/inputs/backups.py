@@ -1,7 +1,5 @@
 """Finds partition folders that somebody copied or renamed, because auditing them would raise false alarms."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

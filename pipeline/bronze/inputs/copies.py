@@ -1,7 +1,5 @@
 """Separates several copies of the same broker in one input. Each copy is a history of its own."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ A copy made in passes, or disk by disk, holds such a partition twice: in an old 
 taken for two copies of the broker, each would lack half of its partitions.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from itertools import combinations

@@ -4,8 +4,6 @@ An export has no batch headers, markers or leader epochs. Its transaction states
 nothing that needs producers or markers can be judged.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -1,7 +1,5 @@
 """What a fetch notes under the key `fetch` of each broker's `copy.json`."""
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ Executors can be added at any time, so all tasks of a job may run at once. Each 
 and a job has no more tasks than can be expected to run.
 """
 
-from __future__ import annotations
-
 import math
 
 from pipeline.storage import workers

@@ -1,7 +1,5 @@
 """Notices whether a file of the input was cut, replaced or removed between its listing and a later read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Spreads the many small reads of planning over Spark tasks, so that the driver only has to list files."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from pipeline.storage import threads, workers

@@ -1,7 +1,5 @@
 """How far consumer groups had read when their coordinators were asked, as `copy.json` stores it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated
 

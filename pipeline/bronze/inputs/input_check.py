@@ -1,7 +1,5 @@
 """Checks that the inputs can be opened, and says what to pass instead if they hold no log."""
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -1,7 +1,5 @@
 """Lists the folders and files below the inputs. Nothing is written, and only regular files are opened."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import stat

@@ -3,8 +3,6 @@
 A `path` says where to read (`pipeline.storage.files`). A `name` is the path below the input root, safe to display.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Iterator

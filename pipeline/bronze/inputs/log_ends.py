@@ -1,7 +1,5 @@
 """Reads the newest time and the last offset of a segment from its last bytes, without an ingest."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pipeline.bronze.inputs.file_tasks import estimate_cost, map_files

@@ -1,7 +1,5 @@
 """Reads `copy.json`, in which `collect` and `fetch` say when and how completely they copied a log directory."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Annotated, Any, Literal

@@ -1,7 +1,5 @@
 """Reads the small text files that a broker keeps in its log directories and partition directories."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 

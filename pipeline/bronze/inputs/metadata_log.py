@@ -4,8 +4,6 @@ Every node holds the same log, so only the newest replica is read. Others fill i
 and a snapshot bridges what no replica has.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from operator import attrgetter

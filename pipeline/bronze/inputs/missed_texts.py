@@ -1,7 +1,5 @@
 """Searches the files that gave no dump, so that a run cannot pass without a part of its dump."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial

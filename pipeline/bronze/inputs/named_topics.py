@@ -1,7 +1,5 @@
 """Finds the topics that transactions and offset commits name. A cluster lists only those that the user may describe."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from pipeline.bronze.inputs.stripped import scan_file

@@ -1,7 +1,5 @@
 """Builds the plan: the log directories, replicas and files of the input, and the history of its cluster."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections import defaultdict

@@ -4,8 +4,6 @@ Options are part of the address: `s3://bucket/prefix?endpoint_override=host:port
 from the environment, a profile or the instance. Credentials in an address work too, and are never shown.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 

@@ -5,8 +5,6 @@ changes a table file once it is written, so the copy has links to those, and its
 The messages of RocksDB can quote keys, so none of them leaves this module.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

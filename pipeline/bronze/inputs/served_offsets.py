@@ -1,7 +1,5 @@
 """The committed offsets that the group coordinators served during a fetch, as `copy.json` stores them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Annotated, NamedTuple
 

@@ -9,8 +9,6 @@
 Offsets look like {"orders":{"0":23}}, and name the next record to read. See Spark's `OffsetSeqLog` and `JsonUtils`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Sequence

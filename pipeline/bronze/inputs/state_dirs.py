@@ -8,8 +8,6 @@ The layout is that of Kafka's `StateDirectory`:
     APPLICATION/TASK/STORE/STORE.START_MS/    one segment of a window or session store
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """What the driver knows of one store in a state directory of Kafka Streams."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.replay.pseudonyms import Pseudonyms

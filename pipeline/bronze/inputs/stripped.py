@@ -3,8 +3,6 @@
 `pipeline/collect.py` writes them; docs/reference/copy-format.md describes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Describes what prevents a verdict on a dump text."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import NamedTuple

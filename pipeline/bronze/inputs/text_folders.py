@@ -5,8 +5,6 @@ the same file, they may be from different brokers, and each stays a dump of its 
 dumped in parts while it grew.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Finds the files that a dump text shows. For a large text, a task does that, and the driver reads nothing of it."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 from collections import Counter

@@ -4,8 +4,6 @@ Otherwise each would count as a further replica, which has holes where the other
 if a longer one begins with the same batches, so no difference between two brokers is lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
 from hashlib import blake2b

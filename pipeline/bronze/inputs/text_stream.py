@@ -3,8 +3,6 @@
 All positions in a text count bytes of UTF-8, after unpacking.
 """
 
-from __future__ import annotations
-
 import atexit
 import codecs
 import errno

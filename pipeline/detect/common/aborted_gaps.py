@@ -5,8 +5,6 @@ committed transaction lies in it. Such a transaction has left its COMMIT marker 
 that marker at a change of leader, and then only the coordinator's log shows it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto
 from typing import NamedTuple

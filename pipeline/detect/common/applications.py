@@ -1,7 +1,5 @@
 """Looks up the applications of some transactional ids in the ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """The settings with which a user says what counts as a fault. See `DetectorLifecycle.get_declaration`."""
 
-from __future__ import annotations
-
 from pipeline.detect.common.detector import ComparedLog
 from pipeline.model.assumptions import Assumption
 from pipeline.model.finding import Finding

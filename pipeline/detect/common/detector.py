@@ -11,8 +11,6 @@ A simple detector needs only the first fields of `Detector` and `FindingClass`. 
 | `report`    | How findings are grouped, counted and shown.   | `report`, above all `report/causes.py`          |
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from enum import Enum, auto
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Divides the records between two markers of a producer by their epochs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Tells which records of `__consumer_offsets` were written by a broker that has the fix of a defect."""
 
-from __future__ import annotations
-
 from pipeline.replay.columns import UNSET
 from pipeline.replay.known_defects import find_fixed_leaders, get_defect
 from pipeline.replay.log_coverage import NEVER

@@ -1,7 +1,5 @@
 """Points findings at records of `__cluster_metadata`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Decides which rows are duplicates or zombie writes. The detectors and `pipeline.transforms` both ask here."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 from operator import attrgetter
 

@@ -4,8 +4,6 @@ Under transaction version 2, each transaction has a new epoch, and its sequence 
 neither shows that a producer has started.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@
 points into its log.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, Unpack
 
 from pipeline.model.affected_range import AffectedRange, Writer

@@ -1,7 +1,5 @@
 """Finds out whether a part of a log is whole, although it lies below the complete history."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.model.query import Query

@@ -1,7 +1,5 @@
 """The classes of the detector `visibility`, with the texts that its checks of files and of Fetch responses share."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 
 from pipeline.detect.common.detector import ClassIdentity, FindingClass

@@ -5,8 +5,6 @@
 Tests: `tests/detect/test_new_epochs.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple, Unpack
 

@@ -13,8 +13,6 @@ already count an aborted transaction as written. So fences alone show nothing, a
 A *step back* is a commit of an id that has committed before, and whose number is not above that of the last commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from operator import attrgetter

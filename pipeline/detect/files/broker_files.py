@@ -7,8 +7,6 @@ advice on a real broker.
 Source: `LogLoader.loadSegmentFiles`, `recoverSegment` and `recoverLog`, `UnifiedLog.rebuildProducerState`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple

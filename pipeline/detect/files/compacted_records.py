@@ -7,8 +7,6 @@ followed by a COMMIT marker. Every replica has its own cleaner, so all replicas 
 Source: `Cleaner.cleanInto`, `CleanedTransactionMetadata`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple

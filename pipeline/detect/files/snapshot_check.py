@@ -14,8 +14,6 @@ producer writes offsets 3 to 5, its marker is at 12, and there are snapshots at 
 Batches count for all later snapshots, but an open transaction has an event for each snapshot at which it is open.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping

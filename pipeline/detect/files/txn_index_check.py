@@ -1,7 +1,5 @@
 """Compares the entries of `.txnindex` files with the markers in the log, for the detector `visibility`."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Mapping

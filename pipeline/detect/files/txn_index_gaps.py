@@ -3,8 +3,6 @@
 Either the file was not copied, or the broker shows these records to read_committed consumers. A copy cannot tell which.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 from operator import attrgetter

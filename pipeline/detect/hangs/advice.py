@@ -34,8 +34,6 @@ The sentences are in `advice_texts.py`. How to end a transaction that does not h
 Tests: `tests/detect/test_hang_advice.py` has each row, and `tests/detect/test_abort_commands.py` the commands.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

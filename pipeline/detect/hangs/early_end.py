@@ -8,8 +8,6 @@ Such a transaction does not hang: its timeout will end it. The advice for a hang
 Tests: `tests/detect/test_early_end.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple

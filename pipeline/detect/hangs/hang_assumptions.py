@@ -9,8 +9,6 @@ The audit asks this about findings (`gold/certainty/signs.py`), and the DataFram
 Tests: `tests/gold/certainty/test_assumed_hangs.py`, `tests/transforms/test_hang_status.py`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from operator import attrgetter

@@ -9,8 +9,6 @@ end it earlier.
 Tests: `tests/detect/test_left_behind_cases.py`, `tests/detect/test_left_behind.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import cache
 from typing import NamedTuple

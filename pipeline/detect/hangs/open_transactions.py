@@ -6,8 +6,6 @@ All findings about an open transaction share this. Whether it hangs was decided 
 Tests: `tests/detect/test_hang_outlook.py`, `tests/detect/test_open_transactions.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -6,8 +6,6 @@ That is all of them for `blocked`. For a fetched copy, it is those that the fetc
 Tests: `tests/detect/test_visited_hangs.py`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The classes of the detector `marker_audit`."""
 
-from __future__ import annotations
-
 from pipeline.detect.common.detector import (
     ClassGate,
     ClassIdentity,

@@ -1,7 +1,5 @@
 """Says how far the clocks of a copy's brokers differ, and which `clock_skew_ms` would be enough."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.model.text import format_span

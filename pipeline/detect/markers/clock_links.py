@@ -8,8 +8,6 @@ Each link allows a difference of about `clock_skew_ms`.
 Tests: `tests/gold/registry/test_application_clocks.py`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple

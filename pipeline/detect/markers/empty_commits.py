@@ -14,8 +14,6 @@ AddPartitionsToTxn request or another client can leave the same rows, so this is
 Tests: `tests/detect/test_late_requests.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Makes the findings about a completed transaction that has no marker in one of its partitions."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pipeline.detect.common.rows import ExpectedMarkerRow

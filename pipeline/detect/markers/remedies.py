@@ -1,7 +1,5 @@
 """What to do about records that a marker has ended with the wrong outcome."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.detect.common.rows import PartitionTxnRow

@@ -8,8 +8,6 @@ Two things show without any clock that records belong to one transaction:
   same moment, and a producer has only one transaction at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

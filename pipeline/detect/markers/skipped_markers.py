@@ -3,8 +3,6 @@
 That marker also ends the records of its own transaction, and rightly. Only their epochs can tell the two apart.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter

@@ -14,8 +14,6 @@ A shape is the set of a transaction's partitions, or the set of their topics. Bo
 reach other partitions in each transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Reports the markers that could not be matched with a transaction of the coordinator."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple

@@ -7,8 +7,6 @@ A leader does not truncate its own log. So if one leader epoch has markers from 
 producer has only added the partition, and never wrote to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple

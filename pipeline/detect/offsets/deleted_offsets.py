@@ -1,7 +1,5 @@
 """Finds committed offsets that were deleted while their group was getting members again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple

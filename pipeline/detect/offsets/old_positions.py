@@ -14,8 +14,6 @@ the next owner. The range then begins below that commit only if the logs give a 
 A transaction commits the offset after the records that it has processed, so its commit is never taken for an old one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Decides which offset commits show a sign of KAFKA-17507. `offset_race` and `pipeline.transforms` both ask here."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.detect.common.fixed_coordinators import FIX_PROOFS, WITHOUT_FIX

@@ -3,8 +3,6 @@
 `committed_offset` leaves these commits out, because `application_offsets` reports them together in one finding.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import NamedTuple
 

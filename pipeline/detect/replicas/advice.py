@@ -1,7 +1,5 @@
 """What to do about replicas that give consumers different records. A rebuild needs proof of which one is wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts

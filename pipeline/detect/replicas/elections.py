@@ -1,7 +1,5 @@
 """Finds leaders elected outside the ISR. `__cluster_metadata` shows them after the replicas agree again."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import NamedTuple
 

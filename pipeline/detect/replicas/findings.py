@@ -1,7 +1,5 @@
 """Makes the findings about compacted replicas, and says what could not be compared."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from operator import attrgetter

@@ -3,8 +3,6 @@
 Such a difference is left by a missed tombstone or marker. It does not show which replica is wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum, auto
 from operator import attrgetter

@@ -14,8 +14,6 @@ and the next marker contradicts the real outcome. One of these proves the real o
   `clock_skew_ms` of the decision needs another sign, such as a later leader epoch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from enum import Enum, auto
 from operator import attrgetter

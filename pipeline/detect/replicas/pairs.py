@@ -1,7 +1,5 @@
 """Chooses the replicas whose compacted parts can be compared, and the offsets that count."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from enum import Enum, auto
 from itertools import pairwise, permutations

@@ -5,8 +5,6 @@ markers between them, a *stretch*, belong to one transaction. Spark looks for si
 stretch belongs to a later transaction, and asks the coordinator's log how the stretch really ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Describes the records that an earlier run has read, and that a later leader lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind, make_doubt

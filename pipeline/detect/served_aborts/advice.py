@@ -1,7 +1,5 @@
 """The advice for a broker whose Fetch responses list wrong aborts. Its reader may have no access to the disks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts

@@ -6,8 +6,6 @@ the consumer skips the transactional batches of that producer, until it meets th
 Source: `CompletedFetch.nextFetchedRecord`, `LocalLog.addAbortedTransactions`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum, auto
 from typing import NamedTuple

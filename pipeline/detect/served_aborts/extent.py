@@ -1,7 +1,5 @@
 """Says for which records of a fetched copy the run knows what the brokers serve now."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple

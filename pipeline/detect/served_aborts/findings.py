@@ -1,7 +1,5 @@
 """Makes the findings about transactions that a Fetch response lists wrongly."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

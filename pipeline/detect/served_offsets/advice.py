@@ -1,7 +1,5 @@
 """The steps that keep a wrong offset from doing damage, and those for the time after it was used."""
 
-from __future__ import annotations
-
 from pipeline.bronze.inputs.served_offsets import NO_OFFSET
 from pipeline.detect.served_offsets.comparison import ComparedOffset
 from pipeline.detect.served_offsets.coordinators import Coordinator

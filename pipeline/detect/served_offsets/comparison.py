@@ -10,8 +10,6 @@ In this example, the high watermark of the coordinator's log was 50 before its f
     invoices  80       47                          80, unstable  not compared: that is only one answer
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 

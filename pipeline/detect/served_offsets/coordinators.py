@@ -1,7 +1,5 @@
 """Chooses the coordinators whose stored answers can be compared with the replay of their log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

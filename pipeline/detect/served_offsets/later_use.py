@@ -4,8 +4,6 @@ The log does not record who asked for an offset. A member asks when it gets a pa
 So only a group that did neither has certainly not used the wrong offset.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple

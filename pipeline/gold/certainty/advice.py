@@ -15,8 +15,6 @@ hang that a wrong clock has made unproven loses it. Notes, earlier steps and all
 Tests: `tests/gold/certainty/test_fitted_advice.py`. `tests/support/safe_advice.py` checks each finding of the harness.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

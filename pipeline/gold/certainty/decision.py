@@ -17,8 +17,6 @@ The last functions say what the findings of earlier runs count for. `pipeline/go
 Tests: `tests/gold/certainty`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Mapping, Sequence
 from dataclasses import replace

@@ -6,8 +6,6 @@ Tests: `tests/gold/certainty/test_text_assumptions.py`, `test_assumed_hangs.py` 
 and `tests/gold/registry/test_application_clocks.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import Enum
 from functools import cached_property

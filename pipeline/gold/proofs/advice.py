@@ -1,7 +1,5 @@
 """The advice of a finding that this run has not found itself. Steps that destroy data are never given from memory."""
 
-from __future__ import annotations
-
 from pipeline.detect import hanging_transaction, lso_pinned, manual_abort
 from pipeline.detect.common.detector import Repair
 from pipeline.detect.markers.classes import MISSING, UNEXPECTED, VANISHED, WRONG_OUTCOME

@@ -1,7 +1,5 @@
 """Asks Spark for the checksums that identify the batches of a proof."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import NamedTuple

@@ -14,8 +14,6 @@ The run then decides about the fault as if the output had no proof of it.
 Tests: `tests/gold/test_cut_copies.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from operator import attrgetter

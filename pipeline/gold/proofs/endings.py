@@ -1,7 +1,5 @@
 """Finds the states that have ended, such as a hang or a missing marker, and says whether they ended well."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """What the input of a run proves about its logs: how new they are, and which topics are gone."""
 
-from __future__ import annotations
-
 from functools import cache, cached_property
 
 from pipeline.bronze.coverage.certainty_limits import find_unreliable_copies

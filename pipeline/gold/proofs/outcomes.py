@@ -1,7 +1,5 @@
 """Remembers whether hanging records were committed, after the cleaner has removed the history that showed it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cache
 from operator import attrgetter

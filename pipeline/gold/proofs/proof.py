@@ -1,7 +1,5 @@
 """A row of `gold.proof`: a finding, with what a later run needs to recognise its records."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum

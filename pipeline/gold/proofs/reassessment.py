@@ -1,7 +1,5 @@
 """Fits the stored proofs to what this run knows, before it compares them with its own findings."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Notes which records a finding is about, and later finds out what has become of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """Makes the proofs of a run's findings, and merges each with the earlier proof of the same fault."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import replace

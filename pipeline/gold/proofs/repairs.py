@@ -1,7 +1,5 @@
 """Decides whether a run that has not found a fault again would have found it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from pipeline.applications.by_count import declared_application

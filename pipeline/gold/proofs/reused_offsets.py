@@ -1,7 +1,5 @@
 """Marks the ranges of earlier findings whose offsets mean other records since a truncation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from pipeline.gold.proofs.proof import Proof

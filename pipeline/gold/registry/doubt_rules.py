@@ -7,8 +7,6 @@ that a healthy log does not have, the run must not pass either. The class of suc
 Tests: `tests/gold/registry/test_unproven_findings.py`, `tests/gate/test_unproven_verdicts.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 

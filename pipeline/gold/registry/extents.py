@@ -1,7 +1,5 @@
 """Asks the detectors how much of an input they can judge, and what they could not check."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Tests: `tests/gold/registry/test_limits.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

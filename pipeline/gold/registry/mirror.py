@@ -16,8 +16,6 @@ Refuted by: A mirror that is meant to filter records.
 # Tests: `tests/mirror/test_mirror_cases.py`, `tests/mirror/test_mirror_property.py`,
 # `tests/mirror/test_mirror_recording.py`.
 
-from __future__ import annotations
-
 from pipeline.detect.common.detector import (
     Detector,
     DetectorIdentity,

@@ -1,7 +1,5 @@
 """The page and the classes of each detector, for `explain` and the manual."""
 
-from __future__ import annotations
-
 from inspect import cleandoc
 
 from pipeline.gold.registry.detectors import DECLARED, MODULES

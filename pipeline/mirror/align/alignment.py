@@ -10,8 +10,6 @@ Each stretch is the longest that fits. If records are identical, that is only on
 `by_order.py` asks for further proof before it reports a fault or calls a place exact.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import attrgetter
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The mirror of that topic runs from the target to the source. Its faults belong to a run with the sides swapped.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import numpy as np

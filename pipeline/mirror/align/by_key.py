@@ -4,8 +4,6 @@ Each side has its own cleaner, so only their newest records are alike. The *tail
 the target that the source has too. It shows how far the mirror has come.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from pipeline.mirror.align.alignment import CopiedStretch

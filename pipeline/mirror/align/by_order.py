@@ -1,7 +1,5 @@
 """Compares two logs that keep all their records, in order."""
 
-from __future__ import annotations
-
 from functools import cache, cached_property
 from heapq import nlargest
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """What the comparison by order and the comparison by key both say about the records of a partition."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from enum import IntEnum
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Joins the faulty records of a partition into ranges of offsets."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import numpy as np

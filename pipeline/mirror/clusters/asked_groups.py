@@ -1,7 +1,5 @@
 """Asks a cluster for its groups, if it does not let this user read `__consumer_offsets`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from pydantic import BaseModel

@@ -1,7 +1,5 @@
 """Reads the offsets and members of the groups of one side, from `__consumer_offsets` or from the brokers' answers."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 

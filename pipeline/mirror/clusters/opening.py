@@ -1,7 +1,5 @@
 """Opens both sides: it connects to each cluster or lists its copy, pairs the topics, and fetches them."""
 
-from __future__ import annotations
-
 import os
 import re
 import time

@@ -1,7 +1,5 @@
 """Describes the source or the target, from the plan of its copy."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Decides which topic of the target mirrors each topic of the source."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Kafka has already partitioned and sorted both logs alike. So one task takes both
 and no record or hash is shuffled.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Reads both logs of a partition as far back as necessary, and matches their records."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The work of a task: compares one partition with its mirror, and translates the offsets of its groups."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Adds to a comparison what only the previous run's rows of `gold.mirror_partition` can show."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pipeline.mirror.compare.comparison import MirrorComparison

@@ -25,8 +25,6 @@ Without that file, it continues at the offset that it has on the target now:
     25               d         0         1
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

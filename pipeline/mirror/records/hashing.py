@@ -1,7 +1,5 @@
 """Decides which parts of a record identify it on both sides, and hashes them."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Lets a task read the batches of a running cluster that lie before or after those of the fetch."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

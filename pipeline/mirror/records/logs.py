@@ -1,7 +1,5 @@
 """One partition of one side: where its batches are, and its records as hashes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """Reads one partition in a task: first its batch headers for the outcomes of transactions, and then its records."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack

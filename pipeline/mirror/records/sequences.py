@@ -4,8 +4,6 @@ They lie in temporary files without a name, and are worked on in blocks. So a ta
 partition, and a killed task leaves no hash behind. A *position* is the number of a record in these arrays.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property

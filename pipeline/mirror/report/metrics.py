@@ -1,7 +1,5 @@
 """`metrics.prom` of a run of `mirror`. Its gauges have other names than an audit's, so one exporter can serve both."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

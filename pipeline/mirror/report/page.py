@@ -1,7 +1,5 @@
 """`report.html` of a run of `mirror`."""
 
-from __future__ import annotations
-
 from operator import itemgetter
 
 from markupsafe import Markup

@@ -1,7 +1,5 @@
 """Turns the results of the partitions into findings. `pipeline.gold.registry.mirror` declares their classes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

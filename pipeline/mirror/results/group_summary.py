@@ -4,8 +4,6 @@ A place in a repartition topic has to be exact. If the source has purged the who
 that the source is current and the application has never run on the target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import NamedTuple, TypedDict

@@ -1,7 +1,5 @@
 """Says what a comparison could not check. A doubt keeps the run from passing, and a limit does not."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 

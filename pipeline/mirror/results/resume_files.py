@@ -1,7 +1,5 @@
 """The files for `kafka-consumer-groups.sh --reset-offsets --from-file`, and the command that applies one."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Makes the rows of `gold.mirror_partition` and `gold.mirror_offset`. A column that a row leaves out is null."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.mirror.align.matching import CopyState

@@ -1,7 +1,5 @@
 """The content of `summary.json`, from which the screen and the page are made."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import TypedDict

@@ -1,7 +1,5 @@
 """Says what each declared application did with an id. The worst result comes first, and then the places."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.answers.answer import Fact, SubjectAnswer, Word

@@ -1,7 +1,5 @@
 """Reads the ids of the records that a finding is about."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from operator import attrgetter
 

@@ -1,7 +1,5 @@
 """Reads the ids of records from the logs again. A task reads each of its partitions whole, and in order."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import Any, NamedTuple

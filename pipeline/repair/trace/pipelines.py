@@ -1,7 +1,5 @@
 """Says whether a declared pipeline has delivered the event with an id."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Says where an id is in each topic, how its transactions ended, and which groups have passed it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from pipeline.answers.answer import Fact, Word

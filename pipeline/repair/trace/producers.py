@@ -1,7 +1,5 @@
 """Says what a declared producer was told about the send with an id, and whether its topic has that send."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.answers.answer import Fact, Word

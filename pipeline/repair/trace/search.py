@@ -1,7 +1,5 @@
 """Looks for an id in each topic and table that the declarations of a stored run name."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass

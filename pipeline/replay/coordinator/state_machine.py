@@ -11,8 +11,6 @@ Tests: `tests/replay/test_coordinator.py`, `tests/replay/test_coordinator_log.py
 `tests/replay/test_coordinator_facts.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """One transaction, as far as the coordinator's log shows it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from pipeline.replay.coordinator.transaction_state import (

@@ -3,8 +3,6 @@
 Sources: Kafka's `TransactionState` and `TransactionMetadata`, KIP-98, KIP-890.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from schemas.codes import STATE_NAMES

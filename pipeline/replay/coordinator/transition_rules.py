@@ -6,8 +6,6 @@ KIP-890.
 Tests: `tests/replay/test_coordinator.py`, `tests/replay/test_coordinator_facts.py`.
 """
 
-from __future__ import annotations
-
 from pipeline.replay.coordinator.transaction_state import (
     COMPLETE,
     COMPLETE_COMMIT,

@@ -1,7 +1,5 @@
 """Lists the causes that fit an abort. One cause is proven. Of several, the logs do not show which one it was."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any

@@ -29,8 +29,6 @@ that the times show are proven.
 Tests: `tests/replay/test_alignment.py`.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from pipeline.replay.columns import Longs, Mask, group_row_numbers

@@ -9,8 +9,6 @@ The estimate may be wrong beside a step. That does no harm, because the order of
 (`alignment.py`), and decides what they prove (`order.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -19,8 +19,6 @@ about another.
 Tests: `tests/replay/test_clock_bounds.py`, `tests/replay/test_late_markers.py`, `tests/property/test_network_lives.py`.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 
 import numpy as np

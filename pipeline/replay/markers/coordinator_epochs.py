@@ -7,8 +7,6 @@ Kafka 2.8.1 the coordinator's records then have leader epoch 5, and all its mark
 Tests: `tests/replay/test_coordinator_epochs.py`, and `tests/broker/test_old_broker.py` with a real broker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pipeline.replay.columns import group_row_numbers

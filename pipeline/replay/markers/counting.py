@@ -14,8 +14,6 @@ A transaction that is left without a marker is *unserved*. That alone proves not
 way, or an earlier transaction may have taken it. So the count tells missing markers from suspected ones (`_Shortage`).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -14,8 +14,6 @@ input. So it needs one of these beside it:
   rarely writes nothing, so for a commit the timestamp may then also be older, as in a backfill.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

@@ -14,8 +14,6 @@ the Complete* of C, it would also have a decision for B. So B is a fault, whatev
 Tests: `tests/detect/test_clocks.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import numpy as np

@@ -6,8 +6,6 @@ hold it was read (`pipeline.replay.log_coverage`).
 Tests: `tests/replay/test_expected_markers.py`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, ONGOING, PREPARE

@@ -4,8 +4,6 @@ A transaction's markers are written between its Prepare* and its Complete*. One 
 transactions in a partition, so a look-up for each marker has to bisect, or it takes quadratic time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 

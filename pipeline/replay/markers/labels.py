@@ -4,8 +4,6 @@
 a `MarkerStatus`, and `txn_judgement.py` gives open records a `TxnJudgement`.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

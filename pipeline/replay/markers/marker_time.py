@@ -9,8 +9,6 @@ outcome. A marker then belongs to the transaction whose interval holds it, whate
 A partition may have dozens of small groups, so all methods take the markers of many groups at once.
 """
 
-from __future__ import annotations
-
 from itertools import product
 from typing import NamedTuple
 

@@ -24,8 +24,6 @@ Whether a marker is overdue at the end of a log, or has no decision there, depen
 Tests: `tests/replay/test_order.py`, `tests/property/laws/test_any_clock.py`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

@@ -30,8 +30,6 @@ Row 2 means "committed", rows 8 and 9 mean "not committed", and all others mean 
 Tests: `tests/replay/test_outcome_conditions.py`, `tests/replay/test_combined_outcomes.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from enum import StrEnum
 from typing import NamedTuple

@@ -12,8 +12,6 @@ It does not decide whether open records hang. That is the next step, in `txn_jud
 Tests: `tests/detect/test_clocks.py`, `tests/detect/test_lost_marker_copies.py`, `tests/replay/test_linear_time.py`.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from functools import cached_property

@@ -4,8 +4,6 @@
 Outputs store these values, so they must not change.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH

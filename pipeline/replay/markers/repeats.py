@@ -7,8 +7,6 @@ If such a marker ends no records, it changes nothing for any consumer.
 Tests: `tests/replay/test_late_markers.py`.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from pipeline.replay.columns import Longs, Mask

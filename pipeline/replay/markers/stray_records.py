@@ -7,8 +7,6 @@ records hang. `txn_judgement.py` calls this module, and the next steps are the d
 Tests: `tests/replay/test_stray_records.py`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.replay.coordinator.transaction_state import ONGOING

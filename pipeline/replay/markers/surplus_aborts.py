@@ -14,8 +14,6 @@ That is a sign and no proof, because the ABORT may have ended records that were 
 Tests: `tests/replay/test_surplus_aborts.py`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 

@@ -13,8 +13,6 @@ of one marker, and before the latest decision of the next:
 Tests: `tests/replay/test_suspected_losses.py`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import accumulate

@@ -11,8 +11,6 @@ A marker ends all open records of its producer in the partition, whichever trans
 An operator's abort of a live transaction does the same. The coordinator does not learn of it, and commits the rest.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -7,8 +7,6 @@ coordinator's log show a transaction for these records?". `describe_records` giv
 Tests: `tests/replay/test_hang_boundaries.py`, `tests/replay/test_outcome_evidence.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

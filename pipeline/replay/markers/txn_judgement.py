@@ -68,8 +68,6 @@ Tests: `tests/replay/test_judgement_tables.py` has a case for each row and each 
 `test_txn_judgement.py`, `test_hang_boundaries.py` and `test_hang_resolution.py` test the conditions.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH, ONGOING, PREPARE

@@ -1,7 +1,5 @@
 """Classifies a marker that matches no transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -46,8 +46,6 @@ Tests: `tests/replay/test_judgement_tables.py` has a case for each row. Beside i
 conditions.
 """
 
-from __future__ import annotations
-
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH, ONGOING, PREPARE
 from pipeline.replay.log_coverage import ALWAYS, NEVER, PartitionVisit, Tolerances
 from pipeline.replay.markers.labels import TxnJudgement

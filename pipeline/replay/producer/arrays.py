@@ -33,8 +33,6 @@ Next, `pipeline/silver/producers/partitions.py` has these rows matched to the co
 Tests: `tests/replay/test_producer.py`, `tests/differential/test_producer_arrays.py`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

@@ -10,8 +10,6 @@ leaves one number for each producer in `ProducerStates`, and continues from that
     2      7          6       13       5                     2
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from pipeline.replay.columns import LOW, Longs, Mask

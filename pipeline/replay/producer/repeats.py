@@ -10,8 +10,6 @@ again keeps its CreateTime, or comes among others that come again in the same or
 Tests: `tests/replay/test_repeats.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import NamedTuple

@@ -14,8 +14,6 @@ cannot recognise them, because sequence numbers restart. Letters stand for times
 Tests: `tests/replay/test_resends.py`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -19,8 +19,6 @@ again, and writes to `silver.sequence_event` what happened. The detectors read t
 Tests: `tests/replay/test_producer.py`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Drafts the entry of the setting `applications` that would check the records of a group."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 

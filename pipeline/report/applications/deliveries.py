@@ -1,7 +1,5 @@
 """What became of the input of each pipeline, in this run and in the kept runs before it."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import takewhile

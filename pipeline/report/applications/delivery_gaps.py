@@ -1,7 +1,5 @@
 """Says what the comparison of a pipeline has left out, although nothing kept it from running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.model.delivery import Delivery

@@ -1,7 +1,5 @@
 """Tells the history of a group in the order of time: when it had members, and where it did not simply read on."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

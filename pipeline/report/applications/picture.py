@@ -1,7 +1,5 @@
 """Draws an application between its inputs and outputs. A count that may be incomplete has a dashed frame."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The inputs in the picture of a declared producer."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Makes the views from the small tables of a run, without Spark. They grow with groups, topics and tasks only."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence

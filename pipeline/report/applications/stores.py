@@ -1,7 +1,5 @@
 """Sums up the rows of `silver.changelog` and `silver.state_store` for each store of one application."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 

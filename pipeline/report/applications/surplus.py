@@ -1,7 +1,5 @@
 """Notices when the totals of an application contradict its usual ratio, whether or not a finding explains that."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pipeline.model.text import format_count

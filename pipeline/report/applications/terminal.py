@@ -1,7 +1,5 @@
 """Prints the view of an application, for `show GROUP`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from rich.console import Console

@@ -1,7 +1,5 @@
 """What is shown of one application, as values and sentences. The readers of this model differ only in layout."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from enum import Enum, StrEnum

@@ -1,7 +1,5 @@
 """Draws how topics, applications and tables are connected. Each connected part is one picture."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from statistics import fmean
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What the pictures and the health checklist of the page have in common."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from markupsafe import Markup

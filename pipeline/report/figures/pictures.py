@@ -1,7 +1,5 @@
 """The cluster in pictures: outcomes, latency, what is open, epochs, LSO lag, ids, producers and partitions."""
 
-from __future__ import annotations
-
 from pipeline.gold.figures import FORECAST_EPOCHS, MAX_LINES, Epoch, Ids, Lag, Point, Writes
 from pipeline.model.text import format_count, format_span, plural
 from pipeline.replay.coordinator.transaction_state import MAX_EPOCH

@@ -4,8 +4,6 @@ Elements are made with `xml.etree`, which escapes; nothing is pasted into markup
 page's dark mode only.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime

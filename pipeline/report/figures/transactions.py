@@ -1,7 +1,5 @@
 """Transactions over time, in pictures: how they ended, how long their markers took, how many were open at once."""
 
-from __future__ import annotations
-
 from pipeline.gold.figures import Transactions
 from pipeline.model.text import format_count, format_span, plural
 from pipeline.report import charts

@@ -3,8 +3,6 @@
 The bars are evenly spaced in the order of the runs, because two runs may reach the same time, and a run may have none.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

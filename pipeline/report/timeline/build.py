@@ -4,8 +4,6 @@ The events are data, markers and offset commits in every partition of the transa
 leader elections. Data has the client's time unless the topic uses LogAppendTime. No verdict rests on a client's time.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Finds the leader elections that belong on a finding's timeline."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

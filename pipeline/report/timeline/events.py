@@ -1,7 +1,5 @@
 """Turns rows of the run's tables into the events of a timeline."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from typing import NamedTuple

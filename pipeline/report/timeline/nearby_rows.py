@@ -1,7 +1,5 @@
 """Finds the rows that lie nearest to some offsets or times, in one pass over a table of any size."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial

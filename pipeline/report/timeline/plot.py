@@ -1,7 +1,5 @@
 """Draws a timeline with a lane for each partition, transactional id or group. A red ring marks the subject."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
 

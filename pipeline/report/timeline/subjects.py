@@ -4,8 +4,6 @@ A finding lies in a partition transaction. That row names the coordinator's tran
 partitions and to their batches. The number of rows that a finding gets does not depend on the size of the logs.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

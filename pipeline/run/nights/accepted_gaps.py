@@ -4,8 +4,6 @@ Kafka Streams deletes the records of a repartition topic soon after it has commi
 `TaskManager.maybePurgeCommittedRecords`). No audit could run often enough to read them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Reads from the output what earlier runs have seen of each log, and finds the runs that stored its batches."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple

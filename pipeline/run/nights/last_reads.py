@@ -3,8 +3,6 @@
 A night lists in its summary the partitions that it lacked. So their offsets outlive the run that read them last.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from types import MappingProxyType

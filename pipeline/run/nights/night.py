@@ -1,7 +1,5 @@
 """Reads what is new since the previous incremental audit, and reads a partition in full if its state no longer fits."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the run from which an incremental audit continues, and what has to be read in full before any file is read."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import schemas

@@ -1,7 +1,5 @@
 """Writes the ledger of the applications: what each transaction consumed, and what it wrote."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 import pyarrow as pa

@@ -1,7 +1,5 @@
 """Stores the topics, partitions, brokers and settings of the cluster. The driver holds these few rows already."""
 
-from __future__ import annotations
-
 from pipeline.silver.cluster_tables import list_rows
 from pipeline.silver.run import ActiveRun
 from pipeline.storage import threads

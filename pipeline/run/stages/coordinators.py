@@ -4,8 +4,6 @@ It reads `bronze.txn_state`, and writes the steps and the transactions of each i
 The rules are in `pipeline/replay/coordinator/state_machine.py`. The next stage is `producers.py`.
 """
 
-from __future__ import annotations
-
 import pyarrow as pa
 
 from pipeline.bronze.coverage.read_ranges import list_coordinator_logs

@@ -7,8 +7,6 @@ It reads the segments of the ingest, the times in `bronze.txn_state`, and `silve
 says how far each was read. The next stages are `coordinators.py` and `offsets.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Compares the input of each declared pipeline, and the sends of each declared producer, with its output."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext

@@ -11,8 +11,6 @@ can give an unproven finding a step that cannot be undone.
 Tests: `tests/run/stages/test_finding_passes.py`. `tests/support/safe_advice.py` checks each row of the harness.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial

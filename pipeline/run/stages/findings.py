@@ -5,8 +5,6 @@ Spark selects the few rows that may show a fault, and each detector makes findin
 afterwards. The next stage is `verdict.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from dataclasses import replace

@@ -6,8 +6,6 @@ Parquet itself, so they never pass through the JVM. One Delta commit then adds t
 `pipeline/bronze/ingest/worker.py` is what a task runs. The next stage is `coverage.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Replays the group coordinators."""
 
-from __future__ import annotations
-
 import pyarrow as pa
 
 from pipeline.model.query import Span

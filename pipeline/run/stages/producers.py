@@ -6,8 +6,6 @@ sequences in `silver.sequence_event`. Records that came again in a new epoch go 
 `findings.py` reports them all.
 """
 
-from __future__ import annotations
-
 from functools import partial, reduce
 
 from pyspark.sql.pandas.types import from_arrow_schema

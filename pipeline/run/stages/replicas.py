@@ -1,7 +1,5 @@
 """Compares each replica with the one that is replayed."""
 
-from __future__ import annotations
-
 from pipeline.silver.replica_comparison import PAIRS, derive_replica_comparison, find_unequal
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.tables.spark_reader import make_local_frame

@@ -1,7 +1,5 @@
 """Writes where each declared Spark job stands, what it has read, and what it has left."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 

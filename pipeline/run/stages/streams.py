@@ -1,7 +1,5 @@
 """Checks the changelogs of Kafka Streams, and the stores of `--state-dir`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any

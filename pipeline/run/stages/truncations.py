@@ -4,8 +4,6 @@ It reads `silver.log_outline` of the previous run, and writes that table and `si
 truncation does it run a Spark job, which reads the bronze tables of earlier runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 

@@ -6,8 +6,6 @@ so that `gate` can judge the run again without Spark.
 `pipeline/run/verdict/conclusion.py` decides the verdict. Then `pipeline/run/finish.py` stores it and writes the report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -11,8 +11,6 @@ A step removes its record and that of the later step before it changes a table, 
 always describes tables that belong together. None of this needs Spark.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import posixpath

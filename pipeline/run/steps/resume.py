@@ -1,7 +1,5 @@
 """Makes an `ActiveRun` of what an earlier step stored, and the stored state of a `ActiveRun`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pipeline.model.memo import Memo

@@ -4,8 +4,6 @@ Named tuples in lists are written as arrays, and `list_fields` names their eleme
 against the declared types, so the file can only yield data.
 """
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

@@ -3,8 +3,6 @@
 Such a log is treated like one that was copied without payloads, and the run gets a doubt, so that it cannot pass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 

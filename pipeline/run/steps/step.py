@@ -1,7 +1,5 @@
 """One call of `ingest`, `replay`, `detect` or `audit`: its session, its clock, and the runs before it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager

@@ -3,8 +3,6 @@
 The tables of a step depend on some settings, so later steps cannot change those. All others they may change.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterator
 from datetime import date, timedelta

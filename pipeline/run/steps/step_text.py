@@ -1,7 +1,5 @@
 """The screen at the end of `ingest` and `replay`: what the step wrote, and which command comes next."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

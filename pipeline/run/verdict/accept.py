@@ -1,7 +1,5 @@
 """Chooses the findings of a completed run that the command `accept` adds to the suppressions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Compares the open findings of a run with their rows in the previous run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pipeline.model.finding import INFO, Finding

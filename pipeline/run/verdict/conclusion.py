@@ -4,8 +4,6 @@ A run fails if the gate refuses a finding (`pipeline/gate/policy.py`). Otherwise
 `pipeline/report/terminal.py` prints the result.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Collects the parts of a run's summary that do not depend on the verdict."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 

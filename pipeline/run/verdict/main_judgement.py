@@ -7,8 +7,6 @@ summary.
 Tests: `tests/gate/test_selection.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, cast

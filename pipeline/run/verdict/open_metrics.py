@@ -1,7 +1,5 @@
 """`metrics.prom`: the gauges of a run. Without sample timestamps, OpenMetrics is also what node_exporter reads."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache

@@ -3,8 +3,6 @@
 Only for a run that lacks the figures of its page is Spark started, if it can be.
 """
 
-from __future__ import annotations
-
 import tempfile
 import traceback
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Checks the selection of a run. A name that is in none of its tables is refused, as it could never fail."""
 
-from __future__ import annotations
-
 import fnmatch
 import json
 from collections import defaultdict

@@ -3,8 +3,6 @@
 Like the coordinator, a replay holds the state of each transactional id of its partition.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import batched, chain, islice, pairwise

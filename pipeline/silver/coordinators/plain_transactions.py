@@ -8,8 +8,6 @@ row, which leaves `IdReplay` in the state that it would have after all of them.
 `tests/silver/test_coordinator_rows.py` checks that the tables are the same with and without this shortcut.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Feeds the history of the groups with what the other two replays have decided, and makes its two tables."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import astuple
 

@@ -1,7 +1,5 @@
 """Continues the replay of one partition of `__consumer_offsets` from night to night."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

@@ -9,8 +9,6 @@ Three replays take each record, in this order. None of them changes the one befo
 The commits of steady groups pass the same three as arrays. `steady_groups.py` explains that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import Any

@@ -1,7 +1,5 @@
 """Says what `silver.offset_summary` keeps: the first and the last commit of each kind, by group and partition."""
 
-from __future__ import annotations
-
 import pyarrow as pa
 
 from pipeline.silver.summaries import Summary, Values

@@ -1,7 +1,5 @@
 """Tells the replay of `__consumer_offsets` what the driver knows about each of its logs and about their cluster."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts

@@ -13,8 +13,6 @@ the replay needs to take only the last one of each key. If offset 4 was committe
     30              9                  7                           a
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 import numpy as np

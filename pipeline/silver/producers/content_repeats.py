@@ -9,8 +9,6 @@ This takes a second pass over the log files. Only keyed hashes leave the reader,
 Tests: `tests/silver/test_contents.py`, `tests/silver/test_contents_of_runs.py`, `tests/silver/test_stateful.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import groupby
 from operator import attrgetter, itemgetter

@@ -4,8 +4,6 @@ A night reads only the new part of each log, and takes the rest from the state t
 state lacks two things: the transactions that a partition has missed, and the irregular batches that were found before.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

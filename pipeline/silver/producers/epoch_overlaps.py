@@ -18,8 +18,6 @@ the largest one is the broker's, a healthy producer has overlaps. These are comp
 Tests: `tests/detect/test_new_epochs.py`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame

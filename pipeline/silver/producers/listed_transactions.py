@@ -4,8 +4,6 @@ There may be nearly as many expected markers as batches, which is too many to sh
 reads `silver.transaction` combines those of each partition into a few rows, which the task of the partition unpacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
 

@@ -32,8 +32,6 @@ A night does not replay a partition that has nothing new and nothing due (`is_un
 As in `settled.py`, `txns` are the rows of `silver.partition_txn`, and `expected` those of `transaction_partition`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 

@@ -11,8 +11,6 @@ If no marker of producer 7 follows, it gets an open row with the first offset 40
 Tests: `tests/detect/test_old_and_torn.py`, `tests/detect/test_open_transactions.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

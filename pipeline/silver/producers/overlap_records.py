@@ -5,8 +5,6 @@ One task compares the overlaps of one log, so no hash leaves it. The rule is in 
 Tests: `tests/detect/test_new_epochs.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace

@@ -14,8 +14,6 @@ The results become `silver.partition_txn` and `silver.transaction_partition`. Th
 Tests: `tests/replay/test_surplus_aborts.py`, `tests/replay/test_linear_time.py`, `tests/detect/test_plants.py`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

@@ -3,8 +3,6 @@
 Under transaction version 2, each transaction has its own epoch. So the keys have only the differences of epochs.
 """
 
-from __future__ import annotations
-
 import pyarrow as pa
 import pyarrow.compute as pc
 

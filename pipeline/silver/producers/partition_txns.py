@@ -9,8 +9,6 @@ That gives two rows: 0 to 2, which is committed, and one from 5 on, which is ope
 Tests: `tests/replay/test_producer.py`, `tests/differential/test_producer_arrays.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import numpy as np

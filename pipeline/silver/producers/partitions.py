@@ -6,8 +6,6 @@ Its batches, the owners of its producer ids and the transactions that list it me
 `partition_rows.py`, which matches their markers, and has the open ones judged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple, cast
 

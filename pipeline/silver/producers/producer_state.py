@@ -4,8 +4,6 @@ The task that replays a replica holds all of these rows. A shuffle would only br
 The table `silver.producer_state` is something else: the state that `nightly.py` saves.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from pipeline.replay.columns import HIGH

@@ -4,8 +4,6 @@ The query never looks ahead, so it gets a producer's batches only up to its last
 retention, where the first batch of nearly every producer is irregular.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyspark.sql import DataFrame, SparkSession

@@ -21,8 +21,6 @@ The detectors read the result as `silver.sequence_event`. For a duplicate, the n
 `pipeline/detect/duplicate_batch.py`.
 """
 
-from __future__ import annotations
-
 from schemas.codes import MAX_SEQUENCE
 
 _WRAP = MAX_SEQUENCE + 1

@@ -24,8 +24,6 @@ are the markers that the coordinators' logs call for (`silver.transaction_partit
 of either, or for each group.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

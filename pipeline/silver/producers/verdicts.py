@@ -19,8 +19,6 @@ rules computed for them. `expected` are the markers that the coordinators' logs 
 Tests: `tests/nights/test_series_replays.py`.
 """
 
-from __future__ import annotations
-
 import numpy as np
 import pyarrow as pa
 

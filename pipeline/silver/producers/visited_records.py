@@ -9,8 +9,6 @@ The next step is `judge_visited` in `replay/markers/visit_judgement.py`, which `
 Tests: `tests/bronze/cluster/visit/test_visit_evidence.py`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 

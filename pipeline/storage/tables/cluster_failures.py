@@ -4,8 +4,6 @@ Spark gives most of them neither a class nor an error condition. So this module 
 only at the beginning of each, because the rest may quote a user's row.
 """
 
-from __future__ import annotations
-
 import re
 
 _OF_TASK = r"Task \d+ in stage \S+ failed \d+ times, most recent failure: Lost task .*?\): "

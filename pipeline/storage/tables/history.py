@@ -5,8 +5,6 @@ rows of the newest run, and the final rows of the runs in that chain. The chain 
 rows. A full read names the night before it too, and `windows` decides which rows of the two count.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Collection, Mapping

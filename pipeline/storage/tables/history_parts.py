@@ -3,8 +3,6 @@
 The SQL (`pipeline/silver/history_views.py`) then depends only on the declarations, and stays right after later runs.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -5,8 +5,6 @@ or on the order of a shuffle. Where that is not possible, a query fails with an 
 the caller repeats its work. That is so for rows that are not repeatable, and for all rows under Spark Connect.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -5,8 +5,6 @@ shuffles only their places, one for each replica in each row group of Parquet. T
 order, which a user's `OPTIMIZE` may change; only the speed does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from typing import NamedTuple

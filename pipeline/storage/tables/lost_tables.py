@@ -3,8 +3,6 @@
 Their rows would be read as none, which looks like nothing open or written. So `RunTables` refuses to read them.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from functools import cache

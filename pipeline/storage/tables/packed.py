@@ -4,8 +4,6 @@ Every task unpickles the whole closure. With a value for each partition, and mor
 would grow with the square of their number.
 """
 
-from __future__ import annotations
-
 import pickle
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Has Spark answer a `Query` over the tables of one run."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -19,8 +19,6 @@ A *series* is to all partitions what a stretch is to one. It begins with a *rest
 in full. `Division` first chooses the runs that count, then the stretches of each log, and then their windows.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

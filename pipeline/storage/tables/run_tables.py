@@ -3,8 +3,6 @@
 A table that the run's release did not have is empty, and a column that a file lacks is null.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from copy import copy

@@ -1,7 +1,5 @@
 """The plan that says which stored rows count, and its execution with Arrow. `spark_reader` executes it with Spark."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads the matching rows of a table's Parquet files, and decodes as little else as it can."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any

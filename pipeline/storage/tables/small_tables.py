@@ -1,7 +1,5 @@
 """Reads a small documented table with Arrow, so that a look at it needs no JVM."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pyarrow as pa

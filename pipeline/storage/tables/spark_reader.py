@@ -1,7 +1,5 @@
 """Executes a `Scan` with Spark."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The folders, files and runs of the tables of an output, and the writing of small tables. None of this needs Spark."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import repeat
 from typing import Any

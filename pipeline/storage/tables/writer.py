@@ -4,8 +4,6 @@ A table is partitioned by `run_id` and replaced by run, so a run that is killed 
 in the same tables. Tasks write the Parquet files (`parquet`), and `commits` adds them to the table.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import repeat

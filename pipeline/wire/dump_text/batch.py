@@ -3,8 +3,6 @@
 Source: `DefaultRecordBatch`; each version of `DumpLogSegments` prints different fields of it.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from pipeline.wire.batch import Batch, increment_sequence

@@ -12,8 +12,6 @@ line, and people cut lines out of a dump. For example:
 Only a later line tells these two cases apart, so each line waits in a short queue before the section gets its batch.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@ The tool prints keys and values only with `--print-data-log`, decodes them as te
 headers. If a record has lost something in this way, its hash covers only its timestamp and its two sizes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 

@@ -4,8 +4,6 @@ Every version of `DumpLogSegments` (0.8 to 4.4) prints `headerKeys` for a record
 the user's data. A missing line feed at the end proves nothing, because a complete last line often lacks it.
 """
 
-from __future__ import annotations
-
 from pipeline.wire.batch import Batch
 from pipeline.wire.dump_text.batch import TextRecord
 from pipeline.wire.dump_text.keyed import UNKNOWN_TYPE

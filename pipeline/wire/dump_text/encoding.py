@@ -4,8 +4,6 @@ PowerShell saves a tool's output as UTF-16, and so does Notepad with the setting
 the zero beside each ASCII letter shows the encoding.
 """
 
-from __future__ import annotations
-
 import codecs
 
 UTF_8 = "utf-8"

@@ -4,8 +4,6 @@ Besides the tool, the JVM, the shell and the program that ran the command remote
 leave out what a command that succeeds may print too, such as log4j's errors about its own file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from enum import Enum

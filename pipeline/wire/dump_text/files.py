@@ -1,7 +1,5 @@
 """Recognises which kind of file a dump line comes from, and parses the lines of sidecar files."""
 
-from __future__ import annotations
-
 import re
 
 from pipeline.wire.dump_text import lines

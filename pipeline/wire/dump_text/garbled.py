@@ -3,8 +3,6 @@
 Any other foreign line is a note or a log message, and does no harm.
 """
 
-from __future__ import annotations
-
 import re
 
 _BATCH_FIELDS = re.compile(

@@ -5,8 +5,6 @@ Source: `DumpLogSegments` (`TransactionLogMessageParser`, `OffsetsMessageParser`
 the JSON of the coordinator's records since 3.8 and 4.1.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -5,8 +5,6 @@ Source: `DumpLogSegments` of Kafka 0.8 to 4.3, `ConsoleConsumer` with the format
 them, cut them and write text between them; a line counts only if its fields are complete.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ coordinator's epoch are neither printed nor constant. A CRC is linear: these two
 not depend on the bytes before them. So one table serves all markers, and each try costs one checksum.
 """
 
-from __future__ import annotations
-
 import struct
 from functools import cache
 

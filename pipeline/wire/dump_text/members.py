@@ -5,8 +5,6 @@ As in the log itself, what cannot be understood is unknown (None) and is not a f
 Source: `DumpLogSegments.OffsetsMessageParser`, `GroupMetadataManager.parseGroupMetadata`.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -4,8 +4,6 @@ Only the ends of a long log are parsed. Its beginning shows what it is, and its 
 `Dumping` is real or part of a payload. The text between them is only searched for that word.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Undoes what terminals, wikis, spreadsheets and collectors of logs do to a line of a dump."""
 
-from __future__ import annotations
-
 import json
 import re
 

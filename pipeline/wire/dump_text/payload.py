@@ -5,8 +5,6 @@ locale a letter of several bytes becomes one. A payload never has more letters t
 lies within that reach is payload, up to the line that continues the positions and the record count before it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 This is only a shortcut. It declines a batch with anything unusual in it, and `section_reader` then goes line by line.
 """
 
-from __future__ import annotations
-
 import re
 
 from pipeline.wire.batch import MAX_SEQUENCE, Batch

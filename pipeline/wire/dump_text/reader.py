@@ -7,8 +7,6 @@ A text proves less than bytes: only the tool has verified the checksums, and a p
 A payload that looks like the tool's own lines is recognised by the printed sizes and positions.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Compares decoded records with their printed sizes, and infers the versions that older tools do not print."""
 
-from __future__ import annotations
-
 from pipeline.wire.dump_text.keyed import Entry
 from pipeline.wire.internal_topics.group_offsets import OffsetCommit
 from pipeline.wire.internal_topics.keyed import Decoded

@@ -1,7 +1,5 @@
 """What a dump text shows of one file."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple

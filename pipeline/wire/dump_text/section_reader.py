@@ -1,7 +1,5 @@
 """Fills one section from the lines of a dump text."""
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """Says what lines of a dump still show after a person has removed columns. They are never judged."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

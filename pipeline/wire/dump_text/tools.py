@@ -6,8 +6,6 @@ learns what it is, and which open transactions it names.
 Source: `TransactionsCommand` (3.0 and later), `ConsumerGroupCommand`, `TopicCommand`, `LogDirsCommand`, klog.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Moves through a text of any size, and holds only a bounded part of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pipeline.wire.dump_text.lines import MAX_LINE_BYTES

@@ -5,8 +5,6 @@ A controller writes two no-op records a second, so arrays first select the few b
 Source: `FeatureLevelRecord` (KIP-584, KIP-778), `MetadataRecordSerde`, `SnapshotHeaderRecord` (KIP-630).
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Iterable, Iterator

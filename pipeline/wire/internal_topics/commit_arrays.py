@@ -9,8 +9,6 @@ Brokers write the value versions 3 and 4 since Kafka 2.1:
 A batch with any other record is left to `group_offsets.decode`, which also reports all errors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -8,8 +8,6 @@ values `ConsumerGroupCurrentMemberAssignment`, `StreamsGroupCurrentMemberAssignm
 `StreamsGroupTopology`.
 """
 
-from __future__ import annotations
-
 import base64
 import uuid
 from collections.abc import Callable

@@ -5,8 +5,6 @@ Source: `OffsetCommitKey.json`, `OffsetCommitValue.json`, `GroupMetadataKey.json
 unknown record type is counted and is not an error, because brokers skip it too.
 """
 
-from __future__ import annotations
-
 import struct
 from functools import lru_cache
 from typing import NamedTuple

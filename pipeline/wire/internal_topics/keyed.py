@@ -1,7 +1,5 @@
 """Takes the keys and values of an internal topic from the batches of a chunk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import numpy as np

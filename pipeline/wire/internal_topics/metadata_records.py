@@ -8,8 +8,6 @@ records are not decoded, and neither is the value of any other setting.
 Source: `MetadataRecordSerde`, and the definitions in `metadata/src/main/resources/common/metadata`.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 import struct

@@ -4,8 +4,6 @@ Values that differ only in their fixed-width fields have the same pattern: the s
 `txn_state` decodes one value of each pattern and says where the fixed-width fields lie. They are only gathered here.
 """
 
-from __future__ import annotations
-
 import struct
 from collections import defaultdict
 from collections.abc import Iterator

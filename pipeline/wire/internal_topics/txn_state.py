@@ -7,8 +7,6 @@ Source: `TransactionLogKey.json`, `TransactionLogValue.json`, `TransactionLog`.
 In an audit, `pipeline/bronze/ingest/record_rows.py` makes `bronze.txn_state` of these records.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Any, NamedTuple
 

@@ -7,8 +7,6 @@
 A response without a list has the count -1. One without a transactional batch is left out.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ Source: `CheckpointFile`, `OffsetCheckpointFile`, `LeaderEpochCheckpointFile`,
 `PartitionMetadataFile`, `MetaProperties`, `CleanShutdownFileHandler`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -7,8 +7,6 @@ it does when the next segment begins and when it stops cleanly.
 Source: `OffsetIndex`, `TimeIndex`, `AbstractIndex.truncateToEntries0` and `trimToValidSize`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

@@ -4,8 +4,6 @@ Source: `ProducerStateManager.readSnapshot`, `ProducerSnapshot.json`; version 1 
 that brokers from 0.11 on write.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Source: `AbortedTxn`, `TransactionIndex`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

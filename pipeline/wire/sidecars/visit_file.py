@@ -1,7 +1,5 @@
 """What a running cluster said about its open transactions, and `visit.json`, in which a fetched copy keeps that."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

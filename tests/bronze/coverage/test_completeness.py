@@ -1,7 +1,5 @@
 """What `doctor` finds missing in a copy. Archives and trees give the same result, and unknown is never clean."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from pathlib import Path

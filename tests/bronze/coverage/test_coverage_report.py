@@ -1,7 +1,5 @@
 """The summary names what was not read or judged, and stays short."""
 
-from __future__ import annotations
-
 import pytest
 
 from pipeline.bronze.coverage.doubts import DoubtKind, list_messages

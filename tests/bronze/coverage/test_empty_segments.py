@@ -1,7 +1,5 @@
 """An input in which nothing can be checked does not pass."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

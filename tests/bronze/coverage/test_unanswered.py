@@ -1,7 +1,5 @@
 """The verdict is unknown only if the copy raises a question that it cannot answer."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

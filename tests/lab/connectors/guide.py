@@ -1,7 +1,5 @@
 """The pipelines of the test, with the settings, declarations and commands that docs/guides/connect.md gives them."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads a table of Iceberg's Hadoop catalog without Spark. The table must only have been appended to."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

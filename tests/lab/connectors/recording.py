@@ -7,8 +7,6 @@
     night-N/seen/NAME.json    its input, its dead letters, its offsets, and the rows of its source table
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tarfile

@@ -7,8 +7,6 @@
    during the snapshot, so it has a lower LSN, and `orders` ignores it.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import time

@@ -1,7 +1,5 @@
 """What each sink had really done in a recorded night. It uses no code of the audit, no header and no version."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A consumer that applies Debezium's changes to PostgreSQL. It stands in for a JDBC sink."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 

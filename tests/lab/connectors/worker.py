@@ -1,7 +1,5 @@
 """A worker of a distributed Kafka Connect cluster."""
 
-from __future__ import annotations
-
 import json
 import urllib.request
 from collections.abc import Mapping

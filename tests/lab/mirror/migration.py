@@ -1,7 +1,5 @@
 """Two brokers with MirrorMaker 2 in both directions, and a Streams application that can run on either."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

@@ -4,8 +4,6 @@ One process has three flows, each with its own alias for the source. It is kille
 deletes records of `clicks` that were not copied yet. Each record has a value of its own, so consumers give the truth.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import tarfile

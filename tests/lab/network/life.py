@@ -3,8 +3,6 @@
 The proxy only delays requests. The truth is what the client was told, and what a read_committed consumer gets.
 """
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Iterator

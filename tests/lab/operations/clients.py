@@ -1,7 +1,5 @@
 """Controls `Clients.java`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable
 from pathlib import Path

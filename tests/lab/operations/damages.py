@@ -14,8 +14,6 @@
 The checks know nothing of this table. They get the damage from the clients.
 """
 
-from __future__ import annotations
-
 from tests.lab.operations.clients import wait_patiently
 from tests.lab.operations.upkeep import Upkeep
 from tests.lab.raw import Refused

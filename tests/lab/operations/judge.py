@@ -3,8 +3,6 @@
 `python -m tests.lab.operations.judge RECORDING OUTPUT` prints the result. It audits only if OUTPUT does not exist.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import sys

@@ -4,8 +4,6 @@ A recording has a fetched copy `night-N` for each night, and beside it `night-N.
 consumer got. `end.json` has the same after the applications have finished. `told.log` has what producers were told.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import shutil

@@ -1,7 +1,5 @@
 """What a seed decides about a trial."""
 
-from __future__ import annotations
-
 import random
 from enum import StrEnum, auto
 from typing import NamedTuple

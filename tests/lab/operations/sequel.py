@@ -1,7 +1,5 @@
 """Two further nights for the stored trial. No broker wrote them: they are its last copy, with built batches."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

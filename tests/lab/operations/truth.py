@@ -3,8 +3,6 @@
 Nothing here uses a result of the audit.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections import Counter, defaultdict

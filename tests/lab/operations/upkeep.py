@@ -1,7 +1,5 @@
 """The ordinary work of an operator, none of which may damage a record."""
 
-from __future__ import annotations
-
 import random
 import time
 

@@ -1,7 +1,5 @@
 """Records the data of `docs/examples/delta-table` anew: `python -m tests.lab.pipelines.record_example`."""
 
-from __future__ import annotations
-
 import json
 import runpy
 import shutil

@@ -4,8 +4,6 @@ Arguments: the broker's address, and a key of `STEPS`. If its working folder has
 itself at that step of its next batch.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

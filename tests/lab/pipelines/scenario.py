@@ -1,7 +1,5 @@
 """Three days of real pipelines on one broker. All of them are killed on the second day, and some then go wrong."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import time

@@ -4,8 +4,6 @@ Arguments: the broker's address, and the JARs of Spark's Kafka source. Files in 
 removed when they are done: `crash` kills the JVM after the next write of `foreachBatch`, and `optimize` runs OPTIMIZE.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the pipelines really delivered, according to consumers and the tables' rows. It uses no code of the audit."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import NamedTuple

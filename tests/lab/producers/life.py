@@ -7,8 +7,6 @@
     received.json   the id, partition and offset of each record that a read_committed consumer got, by topic
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

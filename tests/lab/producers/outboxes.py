@@ -1,7 +1,5 @@
 """Outbox tables in PostgreSQL, with a relay that can skip rows and one that cannot."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from tests.lab.postgres import Postgres

@@ -1,7 +1,5 @@
 """The producer and the consumers of the team. Each works in a thread of its own, until it is stopped."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -8,8 +8,6 @@
 Each night has the copies of an administrator and of the team, the tables, and the answer of `blocked`.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """When brokers' clocks differ too much, the audit says what it could not judge and does not pass."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

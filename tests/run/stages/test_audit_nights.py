@@ -1,7 +1,5 @@
 """The same input again: the next night, another place, other settings, killed at its commits."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

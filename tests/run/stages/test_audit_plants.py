@@ -3,8 +3,6 @@
 `tests/detect` tests all of them without a verdict or reports. This file takes a few, and `make reliability` all.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

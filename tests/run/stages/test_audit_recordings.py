@@ -4,8 +4,6 @@ Recordings of one kind lie side by side as copies of one cluster: one audit judg
 `make test-full` audits some recordings alone as well, and `make reliability` all.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

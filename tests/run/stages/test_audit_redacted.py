@@ -1,7 +1,5 @@
 """`redact: true`: no id in any output, and the same findings."""
 
-from __future__ import annotations
-
 import gzip
 from collections import Counter
 from pathlib import Path

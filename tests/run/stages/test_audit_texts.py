@@ -1,7 +1,5 @@
 """A ticket as it was pasted gives findings, or one sentence that says what it is."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`ingest`, `replay` and `detect` as separate steps give what one audit gives, and never use stale tables."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

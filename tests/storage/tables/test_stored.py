@@ -1,7 +1,5 @@
 """Rows straight from Parquet files."""
 
-from __future__ import annotations
-
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc

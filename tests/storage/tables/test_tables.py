@@ -1,7 +1,5 @@
 """Replacing runs in Delta tables."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -5,8 +5,6 @@ For example, the group `billing` is declared with the output `invoices`. One of 
 2 records to `audit-log`. Its output is 5 for the declared account, and 7 for the account `UNDECLARED`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

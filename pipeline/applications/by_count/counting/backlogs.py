@@ -1,7 +1,5 @@
 """The input that waits beyond the committed offsets of some groups, and since when."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -16,8 +16,6 @@ compared with the minimum and the maximum of its declaration instead. With fewer
 undeclared one would have no balance at all. `accounts.py` says which topics are counted together as one *account*.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Names the input that a group consumed during some time, for damage that cannot be placed more exactly."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -9,8 +9,6 @@
 A balance gives the last commit the second abort, of which it is a mere retry. Only the first explains its shortfall.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -17,8 +17,6 @@ If the fault can also lie in a transaction whose count looks right, the range is
 consumed in that time. That is so if a declaration allows 1 to 3 outputs for an input, for example.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from operator import attrgetter

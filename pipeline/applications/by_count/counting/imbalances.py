@@ -16,8 +16,6 @@ after an abort whose retry had the same offsets and as much output, or after a p
 rebalance followed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from typing import NamedTuple

@@ -11,8 +11,6 @@ compacted an internal topic meanwhile, the new row knows less than the old one, 
 A rule cannot take the compacted part for a fault, because the first commit after it has no count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import cache

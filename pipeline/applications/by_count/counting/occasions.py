@@ -1,7 +1,5 @@
 """The class, the words and the advice for an imbalance at each occasion."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.applications.by_count.classes import BESIDE_TRANSACTION

@@ -1,7 +1,5 @@
 """Sums up the ledger for each group. A rule asks for rows only of those groups whose sums leave room for its fault."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, Unpack
 
 from pipeline.applications.by_count.counting.kept_ledger import recall_ledger

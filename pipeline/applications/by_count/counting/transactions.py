@@ -20,8 +20,6 @@ A name that ends in `record_offset` is a place in `__consumer_offsets`, and give
 Other offsets are those of the input.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.applications.by_count.counting.profiles import GROUPS

@@ -4,8 +4,6 @@ The metadata of a commit would show some of these behaviours. But it is user dat
 leave out. So the rules look only at what the application did.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from enum import Enum
 from typing import NamedTuple

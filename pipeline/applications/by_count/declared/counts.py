@@ -1,7 +1,5 @@
 """Counts the input and the output of the declared applications."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple

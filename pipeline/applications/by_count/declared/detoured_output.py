@@ -5,8 +5,6 @@ do not show what the consumers of a topic write, that topic explains nothing onc
 records than the output lacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

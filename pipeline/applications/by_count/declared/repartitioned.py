@@ -11,8 +11,6 @@ output of what was consumed from the source, plus what waited at the first cut, 
 Each night fits. But Tuesday and Wednesday together owe 4 + 70 - 1 = 73 records, so 2 are missing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Compares the sums of a stretch with the declaration, for applications with and without repartition topics."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Describes the stretches of a declared application that deviate, or that cannot be counted."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

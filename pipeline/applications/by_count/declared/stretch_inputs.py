@@ -1,7 +1,5 @@
 """Counts the records that a group has passed during a stretch."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Says what each night of the kept ledger has read, and which stretches it has counted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Why a stretch cannot be counted."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 

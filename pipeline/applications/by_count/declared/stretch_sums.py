@@ -14,8 +14,6 @@ So Tuesday's stretch has consumed 60 records, and written 58. All transactions o
 stretches, see `repartitioned.py`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.applications.by_count.counting.accounts import ACCOUNT_VIEWS, ACCOUNTS, Account

@@ -12,8 +12,6 @@ the missing records, or if a timer can explain its surplus. Deleted input counts
 compacted or has transactions. Then only an upper limit is known, and the night passes if the output fits that limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 

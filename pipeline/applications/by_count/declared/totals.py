@@ -5,8 +5,6 @@ stands still at the end. Then right totals confirm a declaration. Wrong totals p
 begun later or been reset, and others may write to the same topics.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from pipeline.applications.by_count.declared.stretch_counts import measure_deviation

@@ -12,8 +12,6 @@ The *cut* of a night therefore lies just before the first transaction of which t
 The cut is at time 39, and 4 records wait: 7, 8, 10 and 11. If the log started at offset 10, 2 to 5 would wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Says whether the members of a group still read a topic. A group keeps its offsets for a topic that it has left."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

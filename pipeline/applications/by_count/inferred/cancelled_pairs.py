@@ -7,8 +7,6 @@ deviations of its transactions    result
 0  -1  +1  0  -2  0  +2           nothing: the application delays its output
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.applications.by_count.assessment import Assessment

@@ -4,8 +4,6 @@ Nothing links such a producer to the group. So the topic must have grown by abou
 shortfalls, and little at other times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

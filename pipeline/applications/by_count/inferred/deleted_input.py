@@ -4,8 +4,6 @@ The deleted offsets cannot be looked at any more. They were records only if the 
 records nor gaps from compaction. So the rest of the topic decides how certain a finding is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple

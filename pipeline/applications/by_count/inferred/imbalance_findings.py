@@ -12,8 +12,6 @@ remains gives one finding for each group and class. For example, an undeclared g
 `occasions.py` has the class and the words for each occasion.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple

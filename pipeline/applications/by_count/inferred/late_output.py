@@ -16,8 +16,6 @@ cannot be counted, nearly every surplus has that excuse, and some exact fits occ
 least as many exact fits as there are stretches that begin with a surplus.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

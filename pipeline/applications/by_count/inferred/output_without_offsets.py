@@ -13,8 +13,6 @@ If the third transaction had written 5 records, the second would have come from 
 timer's too, so the group would get no finding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Once a transaction of the group has committed past the deleted offsets, `skipped_input` takes over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter

@@ -3,8 +3,6 @@
 The balance sees such records only at the next transaction of their partition, which may never come.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -6,8 +6,6 @@ programs see the same traffic. So an alarm also needs commits that wait for the 
 restart. `plain_pairs.py` selects the writers that a group is compared with.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -11,8 +11,6 @@ have thousands of each, so no step makes a row for each reader and writer:
 `plain_commits.py` judges the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

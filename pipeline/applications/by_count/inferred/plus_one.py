@@ -1,7 +1,5 @@
 """Finds groups that commit the offset of their last record instead of the next one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.applications.by_count import classes

@@ -4,8 +4,6 @@ A check that could not decide takes nothing away. Neither does a range such as `
 only confirms the filter or timer that a note of severity info has suggested.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Makes one finding of the commits with which a group went back again and again while it had members."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pipeline.applications.by_count.classes import REPEATED_REWIND

@@ -5,8 +5,6 @@ log starts at 40. If that transaction wrote 40 records, the input was deleted on
 the offsets 10 to 39.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A commit names no member, so the rule learns which producer belongs to which mem
 for several members. Therefore it takes a long history without such sharing, or output that was repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter

@@ -6,8 +6,6 @@ waits for a retry, can look the same. So the finding only asks for a review.
 The transactions must have written at most one record for each partition, or in all more records than are waiting.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

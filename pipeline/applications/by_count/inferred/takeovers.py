@@ -5,8 +5,6 @@ transaction has their output. So it is left out if its output is nearer to what 
 rest of it gives.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.applications.by_count.assessment import assess_applications

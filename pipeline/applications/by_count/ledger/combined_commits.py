@@ -4,8 +4,6 @@ There are several commits for each transaction, and Spark would take longer to s
 takes. So those of one partition travel together in a few rows, as the expected markers do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import accumulate, pairwise
 

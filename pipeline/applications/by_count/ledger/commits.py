@@ -4,8 +4,6 @@ A commit and the marker of its transaction lie in the same log. So the task that
 its transactions, and neither is shuffled to find the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 import numpy as np

@@ -3,8 +3,6 @@
 The first and the latest commit of a partition keep all their values, such as `retained_count` and `lag_count`.
 """
 
-from __future__ import annotations
-
 import pyarrow as pa
 import pyarrow.compute as pc
 

@@ -22,8 +22,6 @@ Only that counter works on one partition at a time. The rules take the commits o
 of a log, such as its start, is an array with one element for each commit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any, NamedTuple

@@ -5,8 +5,6 @@ that epoch, and under transaction version 2 every marker raises it (KIP-890). Be
 transactions, and nothing but the coordinator's log tells them apart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 

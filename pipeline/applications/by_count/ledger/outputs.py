@@ -3,8 +3,6 @@
 Each row comes from one stored row, so the tasks convert the files as they are, and nothing is shuffled.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 import numpy as np

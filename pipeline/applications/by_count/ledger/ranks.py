@@ -3,8 +3,6 @@
 Positions are also faster than the codes themselves: with a text among the aggregates, Spark would sort.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pyspark.sql import Column

@@ -3,8 +3,6 @@
 Such a consumer skips markers, and the batches whose producer's next marker is an ABORT (Kafka: `CompletedFetch`).
 """
 
-from __future__ import annotations
-
 import numpy as np
 import pyarrow as pa
 

@@ -1,7 +1,5 @@
 """Sums the inputs and outputs of the ledger by group and topic, into `silver.group_topic`."""
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 

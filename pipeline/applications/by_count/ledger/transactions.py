@@ -1,7 +1,5 @@
 """Joins the inputs and the outputs of each transaction into `silver.transaction_ledger`."""
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame
 
 from pipeline.applications.by_count.ledger.ranks import Ranking, parse_columns

@@ -6,8 +6,6 @@
 give the pieces 0 to 1 (`lost`), 2 to 3 (`lost` and `seen`), and 4 to 5 (`seen`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pyspark.sql import DataFrame, SparkSession

@@ -1,7 +1,5 @@
 """Turns the result of the comparison into `silver.delivery_range`. The driver gets only totals by partition."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple

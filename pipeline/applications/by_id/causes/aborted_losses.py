@@ -1,7 +1,5 @@
 """What a finding says if the outputs of its lost records lie in aborted transactions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Finds the micro-batches in which a Spark job passed the records of a finding."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from operator import attrgetter

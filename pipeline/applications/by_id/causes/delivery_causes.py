@@ -1,7 +1,5 @@
 """Finds what happened to a pipeline at the offsets that it has lost or repeated."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What the cause of a missing record means for its finding of the detector `delivery`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 

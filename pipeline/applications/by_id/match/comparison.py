@@ -3,8 +3,6 @@
 Tests: `tests/applications/by_id/records/test_comparison.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from itertools import chain

@@ -4,8 +4,6 @@ Connect names the record in headers (`DeadLetterQueueReporter`), and copies its 
 have several letters, and connectors can share a topic. `silver.dead_letter` keeps the matches beyond retention.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 

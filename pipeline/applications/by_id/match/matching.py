@@ -1,7 +1,5 @@
 """Brings together the events with the same id, and counts them on each side. Rules and pipelines share this job."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -5,8 +5,6 @@ The sieve keeps all ids that are alike but not equal, because one of them may ex
 All spellings of an id meet here first, so here a number also takes the id of a text with its characters.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 
 import numpy as np

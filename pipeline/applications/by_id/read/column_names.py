@@ -1,7 +1,5 @@
 """Finds declared columns among those of a file, and says what is there if one is missing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

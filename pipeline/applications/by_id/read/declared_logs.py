@@ -1,7 +1,5 @@
 """Finds the checkpoint and the logs that a declaration names, and says why if the copy lacks them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 

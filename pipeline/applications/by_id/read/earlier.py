@@ -1,7 +1,5 @@
 """What the last run that compared a pipeline has stored of it. That is offsets and counts, and never a hash."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from types import MappingProxyType

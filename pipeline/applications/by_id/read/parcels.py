@@ -1,7 +1,5 @@
 """Packs many rows into one value, because Spark takes longer to keep or shuffle a row than Python takes to make it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 

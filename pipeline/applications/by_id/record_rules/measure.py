@@ -1,7 +1,5 @@
 """Counts and compares committed records in Spark. Only numbers and places reach the driver, never a hash."""
 
-from __future__ import annotations
-
 import fnmatch
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Judges the events of all rules in one plan without a branch, so that Spark reads each log once."""
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 

@@ -4,8 +4,6 @@ A relay commits its input offsets and its output in one transaction. If the copy
 wrote, then what is missing of its input is lost. That holds only if events have no other way into the output.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ A record that is present proves a fault in any copy. An absent record proves one
 brokers were stopped, or if the transaction that consumed its input is complete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """What to do about an application that has read aborted records."""
 
-from __future__ import annotations
-
 from pipeline.applications.by_position.spark_jobs.spark_advice import CHANGE_TO_READ_COMMITTED
 from pipeline.model.advice import Step
 from pipeline.settings.applications import DeclaredApplication

@@ -5,8 +5,6 @@ names the candidates, without a count for each range. Releases up to 1.6 stored 
 exact and yet counts each of its offsets, which is how it is recognised.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What to do about a finding of the detector `delivery`. The first step checks the declaration, or a proven cause."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from functools import partial
 

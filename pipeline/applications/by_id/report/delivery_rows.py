@@ -1,7 +1,5 @@
 """Reads the rows of `silver.delivery` and `silver.delivery_range` for the detector `delivery`."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The findings of the detector `delivery` about a pipeline that reads a topic."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter

@@ -4,8 +4,6 @@ These are the times of the batches that hold the first and the last record of a 
 can set them to anything, so they decide nothing (`FindingClass.has_record_times`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """What to do about a finding of a declared producer."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pipeline.applications.by_id.causes.aborted_losses import RAISE_TIMEOUT

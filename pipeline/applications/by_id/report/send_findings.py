@@ -1,7 +1,5 @@
 """The findings of the detector `delivery` about a declared producer."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

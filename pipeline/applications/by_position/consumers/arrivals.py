@@ -3,8 +3,6 @@
 It was if a broker wrote a later offset by then, or if an audit that had ended by then found the log longer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Says when a group that is declared without outputs could not be checked. Other declarations have their own checks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

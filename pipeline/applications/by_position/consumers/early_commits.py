@@ -5,8 +5,6 @@ the marker. The commit and the marker may have the times of two brokers. No cons
 written, so a commit that seems to do that measures how far these clocks differ.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

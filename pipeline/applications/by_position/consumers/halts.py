@@ -9,8 +9,6 @@ Each group is measured by its own past. Here, records have been waiting for an h
     only read a backlog, or its commits are compacted  info, and minor after two days
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The rows of `silver.group_incident`."""
 
-from __future__ import annotations
-
 from typing import NamedTuple, Unpack
 
 from pipeline.model.affected_range import AffectedRange

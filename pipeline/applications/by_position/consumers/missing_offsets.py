@@ -9,8 +9,6 @@ offset 20, and that offset expired:
     yes or no                      5             not possible               repeated 0 to 19   info or minor
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from pipeline.applications.by_position.consumers.classes import ADDED_PARTITION, LOST_OFFSET

@@ -22,8 +22,6 @@ that was raised without members, and `possible_skip` is a new owner's step over 
 But `moved` is a problem if it passes records, and the group is declared without outputs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple

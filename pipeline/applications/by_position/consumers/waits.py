@@ -4,8 +4,6 @@ Outside transactions, only its timestamp says when a record arrived, and a produ
 findings is proven. A slow consumer differs from a stuck one in that it is behind in its other partitions too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache

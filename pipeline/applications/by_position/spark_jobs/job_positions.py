@@ -4,8 +4,6 @@ A checkpoint is read after the logs. So an offset below a log's start is never j
 end is normal for a running job.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -12,8 +12,6 @@ A checkpoint has only the end of each batch. Its start is the end of the batch b
 Tests: `tests/applications/by_position/test_micro_batches.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple

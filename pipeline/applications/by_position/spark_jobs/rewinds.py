@@ -1,7 +1,5 @@
 """What follows for a Spark job that stands below an offset that it had already reached."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 

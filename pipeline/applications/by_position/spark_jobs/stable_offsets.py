@@ -1,7 +1,5 @@
 """Says whether the end that Spark has planned for a batch can be a last stable offset, and not the end of the log."""
 
-from __future__ import annotations
-
 from pipeline.model.keys import PartitionKey
 from pipeline.silver.facts import Facts, once_per_input
 from pipeline.silver.ledger_logs import LedgerLog

@@ -4,8 +4,6 @@ A new list must not be compared with batches of an earlier fetch. The cleaner ma
 their entries in between.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

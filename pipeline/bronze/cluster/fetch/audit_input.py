@@ -1,7 +1,5 @@
 """Makes a running cluster the input of an audit. Payloads are fetched when a task needs them, and never stored."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Callable, Collection, Iterator

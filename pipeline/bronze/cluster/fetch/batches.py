@@ -1,7 +1,5 @@
 """Reads ranges of logs as whole batches, at a limited rate and across leader changes."""
 
-from __future__ import annotations
-
 import struct
 import time
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Fetches a running cluster into a copy, or brings an earlier copy up to date. Begin to read here."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The folder of a fetched copy: one log directory for each broker (docs/reference/copy-format.md)."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections import defaultdict

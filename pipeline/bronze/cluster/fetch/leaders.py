@@ -1,7 +1,5 @@
 """Asks after a fetch whether the leaders of its logs are still the same (`bronze/cluster/visit/leaders.py`)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple

@@ -5,8 +5,6 @@ files count. So a killed fetch loses nothing that an earlier one has stored. It 
 that a second attempt of the task has the same result.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A folder counts only while it has `fetched.json`. That file is copied last and r
 folder is complete, and the next fetch finishes a move that was killed.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

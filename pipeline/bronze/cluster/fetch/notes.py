@@ -1,7 +1,5 @@
 """Makes the notes and the doubts that a fetch stores beside the logs."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 

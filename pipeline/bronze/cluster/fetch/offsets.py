@@ -8,8 +8,6 @@ The requests for both ends carry the same leader epoch, so a coordinator that ha
 answers show which groups have committed while the logs were read. The cleaner may have removed their earlier commits.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor

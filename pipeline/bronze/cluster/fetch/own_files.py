@@ -1,7 +1,5 @@
 """The names of the files that a fetch writes. It removes and moves no others."""
 
-from __future__ import annotations
-
 import re
 
 PARTITION_FILES = re.compile(

@@ -1,7 +1,5 @@
 """Decides which offsets of which replicas a fetch reads."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections import Counter

@@ -3,8 +3,6 @@
 The first segment keeps its name and the positions of its batches. To an incremental audit, it has only grown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

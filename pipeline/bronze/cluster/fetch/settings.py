@@ -1,7 +1,5 @@
 """Asks for the settings that docs/concepts/privacy.md lists. A fetch is complete without them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Reads the files that a connection needs: properties, secrets, key stores and tokens."""
 
-from __future__ import annotations
-
 import errno
 
 MAX_BYTES = 4 << 20

@@ -1,7 +1,5 @@
 """Turns the `sasl.*` settings of a Java client into credentials. No message repeats a secret value."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

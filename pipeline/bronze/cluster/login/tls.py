@@ -1,7 +1,5 @@
 """Turns the `ssl.*` settings of a Java client, with PEM, PKCS12 or JKS stores, into a TLS context."""
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

@@ -1,7 +1,5 @@
 """Gets OAuth tokens with the grant `client_credentials` (KIP-768), and keeps them in the memory of the process."""
 
-from __future__ import annotations
-
 import threading
 import time
 from dataclasses import dataclass, field

@@ -13,8 +13,6 @@ reported only if two rounds in a row show it.
 `visit_groups` asks the group coordinators.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping

@@ -11,8 +11,6 @@ the same, so a round asks in this order:
 What is still open on a follower that has reached the leader's log end of step 3 has no marker.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import partial

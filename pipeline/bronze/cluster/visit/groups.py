@@ -7,8 +7,6 @@ visit reads that partition from there on, and asks again. It stops when it meets
 Source: `GroupMetadata.hasPendingOffsetCommitsForTopicPartition`, `OffsetMetadataManager.fetchOffsets`.
 """
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Reads, within limits, the parts of the logs that show whether the records of a hang were committed."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping

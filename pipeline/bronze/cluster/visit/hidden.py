@@ -10,8 +10,6 @@ Every ACL counts. With `allow.everyone.if.no.acl.found=true`, any ACL for anothe
 (Kafka: `StandardAuthorizerData.findAclRule`).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from itertools import chain, count

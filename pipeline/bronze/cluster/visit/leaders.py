@@ -8,8 +8,6 @@ leader of a partition of `__transaction_state`.
 Tests: `tests/property/test_former_leaders.py`, `tests/fetch/test_fetch_order.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Reads which consumer groups an open transaction of `__consumer_offsets` holds up."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Sends the requests of a visit to many brokers at once, and turns each failure into a reason that can be printed."""
 
-from __future__ import annotations
-
 import time
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping

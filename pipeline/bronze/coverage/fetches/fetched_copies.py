@@ -1,7 +1,5 @@
 """Says what a fetched copy lacks, on purpose or not."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 

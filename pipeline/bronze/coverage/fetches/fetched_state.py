@@ -3,8 +3,6 @@
 It is one moment and has no past. So it is only stored and shown; no rule reads it as a history.
 """
 
-from __future__ import annotations
-
 from pipeline.bronze.inputs.inventory import LogDir, Plan
 from pipeline.replay.cluster_history import ClusterHistory, PartitionState, Setting, Topic
 

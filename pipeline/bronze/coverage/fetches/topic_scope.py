@@ -1,7 +1,5 @@
 """Says what a copy shows of consumer groups without `__consumer_offsets`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind

@@ -1,7 +1,5 @@
 """Adds the visit of a fetched copy, and the order of its requests, to the coverage of its partitions."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

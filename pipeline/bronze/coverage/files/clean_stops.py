@@ -5,8 +5,6 @@ A stopping broker writes the end of each log into `recovery-point-offset-checkpo
 stop, or the segments of a topic that was deleted since.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds segments that are missing between two copied segments."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
 from typing import NamedTuple

@@ -5,8 +5,6 @@ its log does, and its high watermark may have been copied later. That alone is n
 moment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from pipeline.bronze.coverage.files.clean_stops import find_stop_offsets

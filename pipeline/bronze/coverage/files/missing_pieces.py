@@ -6,8 +6,6 @@ still lack a little: records arrive between the copying of a log and of the chec
 remove a segment while its files are copied. Both `doctor` and the audit use this module.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple

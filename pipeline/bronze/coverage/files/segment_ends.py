@@ -1,7 +1,5 @@
 """Finds where segments end without a run, so that `doctor` can tell what a copy lacks."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """What the driver knows of each segment file, and of the bytes in it that could not be used."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Decides whether the state of the previous run still fits a partition, and joins what the two runs know of its log."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Whatever an earlier copy holds was written before that copy was finished. This d
 record follows. And the later copy began after that, which stands in for `--copy-started`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Describes a log by its leader epochs and its high watermark. That is enough to notice a later truncation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What an incremental audit takes over from the previous one, and why it reads some partitions in full."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import NamedTuple

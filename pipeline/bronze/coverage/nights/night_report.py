@@ -1,7 +1,5 @@
 """Says what an incremental audit read, and what it could not check."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 

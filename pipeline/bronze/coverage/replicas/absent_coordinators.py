@@ -5,8 +5,6 @@ a coordinator logs a transaction before it sends the COMMIT (Kafka: `Transaction
 copied partition names the producer, its partition is elsewhere, and so may be the owners of other transactions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

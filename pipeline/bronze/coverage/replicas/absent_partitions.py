@@ -11,8 +11,6 @@ unless one of these shows that it does not exist:
 according to a checkpoint. `missing_brokers.py` names the brokers, if the metadata log knows them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping
 
 from pipeline.bronze.coverage.doubts import Doubt, DoubtKind

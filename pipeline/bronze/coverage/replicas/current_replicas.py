@@ -5,8 +5,6 @@ are acknowledged only when all in-sync replicas have them (acks=all), so only su
 `__cluster_metadata` names these replicas. Without that log, the copy has to hold every replica of the partition.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Sequence
 from functools import cached_property

@@ -5,8 +5,6 @@ deleted in between. Only one whose brokers are all missing is certainly not in t
 brokers of its ISR are missing, the copied replicas may lack any of its newer records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from operator import attrgetter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Says which brokers of a copy hold each partition, and whether that suggests brokers that were not copied."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from functools import cached_property

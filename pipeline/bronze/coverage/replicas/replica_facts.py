@@ -3,8 +3,6 @@
 A missing record is evidence only within a replica's complete history. Where that begins is decided only here.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """The commands of `docs/examples/delta-table` give what its page says."""
 
-from __future__ import annotations
-
 import json
 import re
 import runpy

@@ -1,7 +1,5 @@
 """Compares an audit with the difference between what real producers were told and what a consumer got."""
 
-from __future__ import annotations
-
 import csv
 import json
 from collections import defaultdict

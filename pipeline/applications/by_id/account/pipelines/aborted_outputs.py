@@ -6,8 +6,6 @@ if records are lost.
 Tests: `tests/applications/by_id/pipelines/test_loss_causes.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 

@@ -3,8 +3,6 @@
 This comes after `missing_rows`, so it also corrects the causes that earlier runs have stored.
 """
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 

@@ -3,8 +3,6 @@
 Tests: `tests/applications/by_id/pipelines`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 

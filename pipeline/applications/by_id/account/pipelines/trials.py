@@ -11,8 +11,6 @@ If all have arrived, the result stands. Otherwise their partition is compared ag
 run has a doubt instead of a finding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Remembers which input the runs have compared, so that no later run doubts it when its output has left Kafka."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pipeline.model.delivery import ComparedRange

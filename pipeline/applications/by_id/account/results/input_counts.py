@@ -8,8 +8,6 @@ No count is the remainder of the others. So the gate can hold their sum against 
 Before the first due offset, the records that earlier runs have compared are neither unchecked nor early.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import chain

@@ -1,7 +1,5 @@
 """Puts each row or record that a run has read of a pipeline's output into exactly one count."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from pipeline.applications.by_id.account.pipelines.judgement import PipelineJudgement

@@ -1,7 +1,5 @@
 """Makes the rows of `silver.delivery`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 

@@ -11,8 +11,6 @@
 Tests: `tests/applications/by_id/sends`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any, NamedTuple

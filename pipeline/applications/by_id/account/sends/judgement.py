@@ -3,8 +3,6 @@
 Tests: `tests/applications/by_id/sends/test_send_cases.py`.
 """
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 

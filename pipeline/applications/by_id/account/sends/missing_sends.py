@@ -1,7 +1,5 @@
 """Makes the rows of `silver.missing_send`, and finds the aborted transactions that hold lost sends."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame, Window

@@ -7,8 +7,6 @@
 All results are in the clock of the source. If its times have no zone, each bound moves to its safe side.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from functools import partial
 from itertools import chain

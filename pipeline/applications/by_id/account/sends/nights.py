@@ -7,8 +7,6 @@ without a time and an offset cannot be recognised, so only a suppression ends it
 Tests: `tests/applications/by_id/sends/test_send_nights.py`.
 """
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 

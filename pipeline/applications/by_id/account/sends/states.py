@@ -1,7 +1,5 @@
 """What it can mean that an acknowledged send has no readable record, and how each case is counted."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from schemas.delivery import DeliveryObstacle, InputCount

@@ -1,7 +1,5 @@
 """Finds the records that a topic must not have: further copies of a send, and sends that have failed."""
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 

@@ -15,8 +15,6 @@
     had_N       The table had their rows just before removal N, except for those in `lacked_N`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 

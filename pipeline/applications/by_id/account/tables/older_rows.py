@@ -4,8 +4,6 @@ With `by` or `upserts`, only the records say which rows a table needs. Without t
 with its own older versions. That gives a number of rows, but no ranges of offsets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Says what the runs know about each stretch of an input partition whose records go to a table."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pipeline.applications.by_id.account.pipelines.judgement import PipelineJudgement

@@ -6,8 +6,6 @@ A night first compares only what has become due since the earlier run. That cann
 from an unexpected one. So it decides only if everything fits, and otherwise the whole logs are compared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from functools import cached_property
 

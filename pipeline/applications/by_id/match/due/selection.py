@@ -4,8 +4,6 @@ This is a step before the comparison. No payload outlasts it: what it keeps of a
 version and a few flags.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType

@@ -18,8 +18,6 @@ All 100 offsets are *read*, but only 0 to 69 are *due*: if one of those has no o
   because the commit of offset 40 is the first that is more than `max_delay` later. `accounting.py` decides about those.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Finds out since when records have waited for a pipeline that does not move."""
 
-from __future__ import annotations
-
 from pipeline.applications.by_id.match.due.due_offsets import PipelineWindows
 from pipeline.applications.by_id.read.topics.logs import Log
 from pipeline.model.delivery import Delivery

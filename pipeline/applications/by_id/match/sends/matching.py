@@ -4,8 +4,6 @@ Rows with one id are one send. It is acknowledged if any row is, otherwise unkno
 So a transaction that was aborted and repeated is right with one readable record, at any offset.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, NamedTuple

@@ -6,8 +6,6 @@ A record takes the id of a send with its characters. A send keeps its id, by whi
 Dropping ids changes no result. Tests: `tests/applications/by_id/sends/test_send_sieve.py`.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 
 import numpy as np

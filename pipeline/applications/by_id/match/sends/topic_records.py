@@ -1,7 +1,5 @@
 """Reads the ids in the topics of a producer, with the reader of the pipelines, and says how whole each log was."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

@@ -4,8 +4,6 @@
 if retention or compaction may have removed records from it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import StrEnum
 from typing import NamedTuple

@@ -33,8 +33,6 @@ A key also has the *bounds* of its partition:
     may_hide_records           The pipeline may have applied records that the copy lacks.
 """
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 

@@ -4,8 +4,6 @@ Such an event has no key, so it goes to only one partition. There it is a delete
 other partitions, only versions can tell which changes came before it.
 """
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 

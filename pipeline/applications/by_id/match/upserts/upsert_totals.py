@@ -1,7 +1,5 @@
 """Adds up the keys and records of an upserted table, and says why its result may be incomplete."""
 
-from __future__ import annotations
-
 import re
 
 from pyspark.sql import DataFrame, Row

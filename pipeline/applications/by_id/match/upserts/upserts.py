@@ -11,8 +11,6 @@ newer record. Here the offsets 0 to 7 are due:
     e     7, tombstone 9             none                               The pending tombstone explains it.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Prepares Avro schemas so that a field which no rule uses cannot keep a record from being read."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -7,8 +7,6 @@ Apicurio's `ProtobufSerializer` writes the name of the message instead of the in
 four bytes, or eight, or is in a header.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

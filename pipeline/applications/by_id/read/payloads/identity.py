@@ -4,8 +4,6 @@ A number, a text and a header with the same characters are the same id, so an id
 A hash has two halves. Ids are equal if both halves are, and alike (see `spellings`) if only the first ones are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta

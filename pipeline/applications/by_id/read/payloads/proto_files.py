@@ -1,7 +1,5 @@
 """Compiles Protobuf schemas, also in the forms that a Confluent Schema Registry serves and protoc refuses."""
 
-from __future__ import annotations
-
 import base64
 import re
 import subprocess

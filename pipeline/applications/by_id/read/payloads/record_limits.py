@@ -4,8 +4,6 @@ A few bytes can stand for gigabytes of objects, or nest them so deeply that the 
 no limit on the number of values. Most records are too short to exceed a limit, and are not looked at.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import lru_cache
 from itertools import repeat

@@ -1,7 +1,5 @@
 """The positions that this run and the kept ones have asked for. With `--scope topics`, they replace the commits."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """How far a pipeline had read its input at any time, by its commits, its checkpoint, or the answers to OffsetFetch."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import accumulate, takewhile
 from typing import NamedTuple

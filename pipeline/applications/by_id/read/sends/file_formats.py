@@ -1,7 +1,5 @@
 """Reads some columns of a CSV, JSON lines or Parquet file in pieces, with the line of each row."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """Turns the cells of a file of sends into ids, numbers, outcomes and times."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

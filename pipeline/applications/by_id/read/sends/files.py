@@ -3,8 +3,6 @@
 No message holds a value of the file, because messages are stored and a value may be an id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import reduce

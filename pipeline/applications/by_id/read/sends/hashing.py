@@ -1,7 +1,5 @@
 """Gives the rows of any source the same columns, and replaces their ids with hashes. Spark's tasks do this."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import numpy as np

@@ -3,8 +3,6 @@
 No message holds a value of the source, because a column that was named by mistake may hold a payload.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable, Sequence
 from enum import StrEnum

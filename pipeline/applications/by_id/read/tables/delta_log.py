@@ -8,8 +8,6 @@ Spark reads the files, because only it has the user's connectors and credentials
     has_adds        The same for `add`.
 """
 
-from __future__ import annotations
-
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 

@@ -10,8 +10,6 @@ The last run that saw the former topic has stored the job's position, say 20, an
 A single row of a shared offset counts as one of the new topic, unless the checkpoint has skipped that offset there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple

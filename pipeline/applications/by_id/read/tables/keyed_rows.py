@@ -1,7 +1,5 @@
 """Reads the key, the version and the offset of each row of an upserted table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 

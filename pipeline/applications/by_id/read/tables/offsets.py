@@ -22,8 +22,6 @@ All of these are in block 0, and offset 0 is the lowest bit of each mask. The st
 5. `_add_up` adds the counts of all blocks, and finds out how many due offsets no batch explains.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pyspark.sql import DataFrame, SparkSession

@@ -4,8 +4,6 @@ The actions of a commit decide that. Its operation only says whether somebody ch
 `DeltaOperations`). No predicate leaves Spark, because it may name the very person whose rows were erased.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from operator import attrgetter

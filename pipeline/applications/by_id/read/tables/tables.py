@@ -3,8 +3,6 @@
 No message holds a value of the table, because a column that was named by mistake may hold a payload.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress

@@ -6,8 +6,6 @@
 After a crash, Debezium sends changes again with a new `ts_ms`. Their `source` still has the same place in the database.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Reads each log once in a Spark task, and makes a row of every record for each rule that compares it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

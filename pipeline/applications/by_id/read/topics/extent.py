@@ -1,7 +1,5 @@
 """Finds the offsets that a read_committed consumer receives, and why the copy may hold fewer than were written."""
 
-from __future__ import annotations
-
 import fnmatch
 from collections import Counter
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """Counts the readable records among some offsets by the headers of their batches."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

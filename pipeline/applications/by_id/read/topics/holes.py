@@ -1,7 +1,5 @@
 """Finds how far retention or the cleaner has removed records from offsets that once were complete."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from pipeline.wire.arrays import BatchArrays

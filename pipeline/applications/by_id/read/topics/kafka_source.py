@@ -1,7 +1,5 @@
 """Reads the input of a pipeline with the columns of Spark's Kafka source, so that Spark can evaluate SQL on it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Adds to each `CopiedLog` what a pipeline needs: where consumers stop, and until when the log was copied."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import NamedTuple

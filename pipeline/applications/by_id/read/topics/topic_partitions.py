@@ -1,7 +1,5 @@
 """Lists the partitions that a topic is known to have, even if the copy lacks them."""
 
-from __future__ import annotations
-
 from pipeline.bronze.coverage.fetches.fetched_copies import find_partition_counts, list_notes
 from pipeline.model.keys import Partition
 from pipeline.model.query import Query, Span
