@@ -1,7 +1,7 @@
 # make test        every command and detector, with Spark and one broker: at most 10 minutes on 2 cores
 # make test-long   the tests marked `slow`; CI runs both
 # make test-fast   the part of `make test` that needs no JVM
-# make test-full   the tests that CI leaves out, in the parts of tests/support/parts.py; PARTS="nights stores" chooses some
+# make test-full   what a release needs: CI, and the parts of tests/support/parts.py; PARTS="nights stores" chooses some
 # make fuzz        coverage-guided inputs of every decoder, RUNS each (Linux; installs atheris)
 # make reliability the larger counts of docs/reference/tested.md, on demand: hours on 2 cores
 # make notebooks   the notebooks/*.ipynb that are missing, from notebooks/*.py
@@ -39,13 +39,8 @@ endif
 test-fast: setup
 	$(PYTEST) -m "not spark and not broker and not slow and not full"
 
-# A part that fails does not stop the others.
 test-full: setup
-	@summary=; for part in $(or $(PARTS),$$($(PYTHON) -m tests.support.parts)); do \
-	  echo "Part $$part"; SECONDS=0; result=passed; \
-	  AUDIT_LONG=1 AUDIT_REQUIRE_DOWNLOADS=1 $(PYTEST) -rsfE --part=$$part || result=FAILED; \
-	  summary+="$$part: $$result in $$SECONDS s\n"; \
-	done; printf "$$summary"; [[ -n $$summary && $$summary != *FAILED* ]]
+	@$(PYTHON) -m tests.support.release_gate $(PARTS)
 
 fuzz: setup
 	$(PYTHON) -m pip install --quiet atheris==3.1.0

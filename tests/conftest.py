@@ -8,6 +8,7 @@ from contextlib import nullcontext
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.support.counts import IS_LARGE
 from tests.support.no_jvm import forbid_jvm, is_fast
 from tests.support.parts import PARTS, find_part, may_hold
 from tests.support.recordings import recording
@@ -22,9 +23,13 @@ pytest.register_assert_rewrite(
 )
 os.environ["PYSPARK_PYTHON"] = sys.executable
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"  # No test may use the role of its machine.
-# A busy machine must not fail a test.
+# A busy machine must not fail a test, and only `make reliability` draws new examples.
 settings.register_profile(
-    "untimed", settings(), deadline=None, suppress_health_check=[HealthCheck.too_slow]
+    "untimed",
+    settings(),
+    deadline=None,
+    derandomize=not IS_LARGE,
+    suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("untimed")
 

@@ -40,6 +40,7 @@ MAIN_PROMISES = (
     "broker.test_advice",
     "broker.test_lost_commit",
     "nights.test_three_nights",
+    "nights.test_kills",
     "applications.by_id.pipelines.test_delivery_property",
     "detect.test_recordings",
     "defects.test_recorded_defects",

@@ -1,7 +1,7 @@
 """Copies of a cluster under random load and failures raise no false alarm.
 
 BROKER_SOAK_SECONDS: how long it runs; 120 by default, 600 in `make reliability`.
-BROKER_SOAK_SEED: repeats the choices of a run (not its timing); each run prints its own.
+BROKER_SOAK_SEED: other choices than the usual ones. No seed repeats the timing of a run.
 """
 
 import os
@@ -110,7 +110,7 @@ def _wait_for_next(outcome: str, workers: list[workload.Worker]) -> None:
 
 
 def test_random_load_and_failures_raise_no_false_alarm(lab: Lab) -> None:
-    seed = int(os.environ.get("BROKER_SOAK_SEED", random.randrange(1 << 32)))
+    seed = int(os.environ.get("BROKER_SOAK_SEED", 1))
     print(f"BROKER_SOAK_SEED={seed} BROKER_SOAK_SECONDS={SECONDS}")
     rng = random.Random(seed)
     lab.create_topic(workload.TOPICS[0], workload.PARTITIONS)

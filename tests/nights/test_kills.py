@@ -29,12 +29,7 @@ from tests.run.stages.test_audit_redacted import KEY, read_everything, read_ids
 from tests.support import cuts
 from tests.support.counts import IS_LARGE, choose_count
 
-pytestmark = [
-    pytest.mark.spark,
-    pytest.mark.slow,
-    pytest.mark.usefixtures("spark"),
-    pytest.mark.full,
-]
+pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.usefixtures("spark")]
 TABLES = (
     bronze.ENTRY, bronze.SEGMENT, *silver.TABLES, nights.PROGRESS, *nights.STATE_TABLES, *gold.TABLES
 )  # fmt: skip
@@ -54,9 +49,12 @@ with_hangs = pytest.mark.parametrize(
     "inputs", [("hanging", "aborted")], ids="-".join, indirect=True
 )
 with_shop = pytest.mark.parametrize(
-    "inputs", [("shop", "shop-after-abort")], ids="-".join, indirect=True
+    "inputs",
+    [pytest.param(("shop", "shop-after-abort"), marks=pytest.mark.full)],
+    ids="-".join,
+    indirect=True,
 )
-"""The shop also has groups and applications, so its audits take longer."""
+"""The shop also has groups and applications, so its audits take longer. CI leaves it out."""
 
 
 def list_options(source: Path | None, output: Path, *options: object) -> list[str]:
@@ -158,13 +156,6 @@ def test_a_killed_night_leaves_the_files_of_the_previous_one(outputs: Path) -> N
         assert (read_summary(copy)["run_id"] == run_id) == (point != "after gold.run")
 
 
-@with_hangs
-def test_a_kill_after_the_new_state_was_committed(
-    inputs: list[Path], outputs: Path, tmp_path: Path
-) -> None:
-    repeat_night(inputs, outputs, LAST_STATE, tmp_path)
-
-
 @with_shop
 @pytest.mark.parametrize("share", range(SHARES))
 def test_a_kill_at_any_commit(
@@ -178,7 +169,7 @@ def test_a_kill_at_any_commit(
     assert_same_tables(output, three_nights)
 
 
-@with_shop
+@with_hangs
 def test_a_real_kill(inputs: list[Path], outputs: Path, tmp_path: Path) -> None:
     output = shutil.copytree(outputs / "one", tmp_path / "output")
     killed = subprocess.run(

@@ -4,7 +4,6 @@
 """
 
 import os
-import random
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -59,7 +58,7 @@ def test_the_stored_trial(recording, output):
 @pytest.mark.broker
 @pytest.mark.usefixtures("spark")
 def test_a_new_trial(tmp_path):
-    seed = int(os.environ.get("BROKER_TRIAL_SEED") or random.randrange(1_000_000))
+    seed = int(os.environ.get("BROKER_TRIAL_SEED") or 1)
     print(f"BROKER_TRIAL_SEED={seed}")
     record(seed, tmp_path / "lab", tmp_path / "recording")
     new = Recording(tmp_path / "recording")

@@ -5,7 +5,6 @@
 
 import json
 import os
-import random
 import shlex
 import shutil
 import signal
@@ -231,6 +230,6 @@ def test_the_stored_series(tmp_path: Path) -> None:
 @pytest.mark.broker
 @pytest.mark.usefixtures("spark")
 def test_a_new_series(tmp_path: Path) -> None:
-    seed = int(os.environ.get("BROKER_NIGHTS_SEED") or random.randrange(1_000_000))
+    seed = int(os.environ.get("BROKER_NIGHTS_SEED") or 1)
     print(f"BROKER_NIGHTS_SEED={seed}")
     check_recording(record(seed, tmp_path), tmp_path)

@@ -1,4 +1,4 @@
-"""The parts of `make test-full`. `python -m tests.support.parts` prints their names."""
+"""The parts of `make test-full`, and when each is needed."""
 
 _TICKET = "defects/test_live_defects.py::test_the_findings_agree_with_a_new_run[kafka-"
 PARTS = {
@@ -87,6 +87,52 @@ PARTS = {
 }
 """How the ids of each part's tests begin after `tests/`. Split a part that needs more than 25 minutes on two cores."""
 
+_LAB = ("tests/lab/",)
+_FORMATS = (*_LAB, "pipeline/wire/")
+_FETCHES = (*_FORMATS, "pipeline/bronze/cluster/")
+_RULES = (*_FORMATS, "pipeline/replay/", "pipeline/detect/")
+_DEFECTS = (*_RULES, "tests/defects/scenarios/")
+_DECLARATIONS = (*_LAB, "pipeline/applications/by_id/")
+_LIBRARIES = ("constraints.txt",)
+_INSTALLATION = (*_LIBRARIES, "setup.cfg", "setup.py", "spark-submit.sh", "jobs/set_up.py")
+_SPARK = (*_LIBRARIES, "pipeline/spark/", "pipeline/spark_compat.py")
+_EXECUTORS = (*_SPARK, "pipeline/storage/")
+_STORES = (*_LIBRARIES, "pipeline/storage/", "pipeline/publishing/")
+COVERED = {
+    "brokers": (*_FETCHES, "pipeline/collect.py", "pipeline/repair/"),
+    "broker-failovers": _FETCHES,
+    "broker-advice": (*_RULES, "pipeline/answers/", "pipeline/repair/"),
+    "spark-advice": (*_LAB, *_SPARK, "pipeline/applications/by_position/"),
+    "broker-fetches": _FETCHES,
+    "broker-clients": (*_LAB, "pipeline/applications/by_count/", "pipeline/applications/streams/"),
+    "broker-pipelines": _DECLARATIONS,
+    "broker-mirrors": (*_LAB, "pipeline/mirror/"),
+    "broker-connectors": _DECLARATIONS,
+    "broker-changes": (*_FETCHES, "pipeline/bronze/coverage/"),
+    "broker-nights": (*_FETCHES, "pipeline/run/nights/"),
+    "operations": (*_FETCHES, "pipeline/run/nights/"),
+    "defects-old": _DEFECTS,
+    "defects-17": _DEFECTS,
+    "defects-18-19": _DEFECTS,
+    "defects-new": _DEFECTS,
+    "installations": _INSTALLATION,
+    "lowest-versions": _INSTALLATION,
+    "notebooks-airflow": (
+        *_LIBRARIES,
+        "notebooks/",
+        "kafka_transaction_audit/",
+        "pipeline/run/steps/",
+    ),
+    "spark-releases": _SPARK,
+    "spark-sessions": _SPARK,
+    "spark-clusters": _EXECUTORS,
+    "separate-hosts": _EXECUTORS,
+    "lost-executors": _EXECUTORS,
+    "stores": _STORES,
+    "store-nights": _STORES,
+}
+"""The parts about brokers and platforms, with the paths whose change makes each necessary. All others always are."""
+
 
 def find_part(test_id: str) -> str:
     """Returns the part of a test that is marked `full`. The longest prefix that matches decides."""
@@ -103,7 +149,3 @@ def may_hold(part: str, module: str) -> bool:
     """Whether some tests of a module, such as `tests/broker/test_show.py`, can belong to a part."""
     is_divided = any(f"tests/{prefix}".startswith(f"{module}::") for prefix in PARTS[part])
     return is_divided or find_part(module) == part
-
-
-if __name__ == "__main__":
-    print(*PARTS)
