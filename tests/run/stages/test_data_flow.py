@@ -10,6 +10,7 @@ import pytest
 
 from pipeline import audit, catalog
 from pipeline.model.installation import ROOT, SAMPLES
+from pipeline.settings import config
 from pipeline.storage.tables import stored
 from pipeline.storage.tables.run_tables import RunTables
 from schemas import TABLES, bronze
@@ -85,8 +86,9 @@ def watched(spark, tmp_path_factory):
     watch_table(RunTables, "require", read)
     watch_table(stored, "commit_files", written)
 
+    declared = config.load(str(ROOT / "docs/examples/outbox/audit.yaml"), {}).applications
     try:
-        run_audit(spark, SAMPLES["shop"], output, incremental=True)
+        run_audit(spark, SAMPLES["shop"], output, incremental=True, applications=declared)
     finally:
         monkeypatch.undo()
     return output, read, written
