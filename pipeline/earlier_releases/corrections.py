@@ -4,7 +4,7 @@ If all findings of a class were false, its `corrected_in` says so. This module h
 the false findings from the true ones.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 
 from pipeline.applications.by_id import delivery
 from pipeline.applications.by_id.report.delivery_rows import list_rows
@@ -40,28 +40,20 @@ from schemas.gold import Effect
 _SPARK_ADVICE_UNTIL_1_8 = "Check that the job reads this cluster."
 
 
-def list_corrected(
-    unmet_needs: Mapping[str, str | None],
-    facts: Facts,
-    absent: Sequence[Proof],
-    valid: Sequence[Proof],
-) -> list[Proof]:
-    """Takes the proofs that a run has not found again, and those among them that are about its logs."""
-    corrected = [proof for proof in absent if proof.is_corrected]
-    corrected += (
-        proof
-        for proof in valid
-        if proof.rule_version < RULE_VERSION
-        and not unmet_needs.get(proof.finding.code, "unknown")
-        and is_corrected(facts, proof.finding)
-    )
-    if facts.plan.is_redpanda:
-        corrected += (proof for proof in absent if _rests_on_kafka(proof.finding))
-    return corrected
+def is_void(facts: Facts, proof: Proof) -> bool:
+    """Whether all findings of its kind and release were false."""
+    return proof.is_corrected or (facts.plan.is_redpanda and _rests_on_kafka(proof.finding))
+
+
+def is_withdrawn(unmet_needs: Mapping[str, str | None], facts: Facts, proof: Proof) -> bool:
+    """Whether its detector has run, and now explains the damage of an earlier release's finding differently."""
+    if proof.rule_version >= RULE_VERSION or unmet_needs.get(proof.finding.code, "unknown"):
+        return False
+    return is_corrected(facts, proof.finding)
 
 
 def is_corrected(facts: Facts, finding: Finding) -> bool:
-    """Takes a finding of an earlier release, whose detector has run and has not found it again."""
+    """Whether the logs show that a finding of an earlier release was false."""
     correction = _CORRECTIONS.get(finding.code)
     return correction is not None and correction(facts, finding)
 
@@ -149,7 +141,7 @@ _CORRECTIONS: dict[str, Callable[[Facts, Finding], bool]] = {
     delivery.CODE: _has_other_cause,
     duplicate_batch.CODE: _is_aborted_repeat,
     manual_abort.CODE: is_marker_harmless,
-    marker_audit.CODE: is_marker_fault_refuted,
+    marker_audit.DETECTOR.code: is_marker_fault_refuted,
     sequence_gap.CODE: _is_aborted_gap,
     spark_checkpoint.CODE: _was_stable_offset,
     write_outside_transaction.CODE: are_records_mistimed,

@@ -68,7 +68,6 @@ from schemas.truncations import TruncationStatus
 _REFUTED_END_SINCE = 2
 """The first `RULE_VERSION` that has the end `not_found_again`."""
 _Complete = Callable[[list[Finding]], list[Finding]]
-_ListCorrected = Callable[[Facts, Sequence[Proof], Sequence[Proof]], list[Proof]]
 NOT_DECLARED = (
     "this run declares no applications. Give it the settings of the earlier run with --conf. If you have removed the "
     "declaration on purpose, run `accept {id}`"
@@ -104,6 +103,18 @@ class Followed(NamedTuple):
     recalled: dict[str, Proof]
 
 
+class Corrections(NamedTuple):
+    """Says which proofs a rule has made that was corrected since.
+
+    Attributes:
+        is_void: It was false, whatever the logs show.
+        is_withdrawn: The logs of this run show that it was false.
+    """
+
+    is_void: Callable[[Facts, Proof], bool]
+    is_withdrawn: Callable[[Facts, Proof], bool]
+
+
 class Comparison:
     """Compares the findings of a run with the proofs that the output holds.
 
@@ -112,11 +123,17 @@ class Comparison:
     """
 
     def __init__(
-        self, facts: Facts, unmet_needs: Mapping[str, str | None], memory: Memory, run_id: str
+        self,
+        facts: Facts,
+        unmet_needs: Mapping[str, str | None],
+        memory: Memory,
+        run_id: str,
+        corrections: Corrections,
     ) -> None:
         self._facts = facts
         self._unmet_needs = unmet_needs
         self._run_id = run_id
+        self._corrections = corrections
         self.logs = PresentLogs(facts)
         self._truncations = list(facts.select(TRUNCATIONS))
         moves = delivery.find_moves(facts)
@@ -154,19 +171,16 @@ class Comparison:
         earlier = [proof.finding for proof in self._select_valid().values()]
         return replace(self._facts, earlier_findings=earlier)
 
-    def follow(
-        self, findings: list[Finding], complete: _Complete, list_corrected: _ListCorrected
-    ) -> Followed:
+    def follow(self, findings: list[Finding], complete: _Complete) -> Followed:
         """Takes the findings of the detectors. Returns them with their statuses, and with the earlier findings.
 
-        `complete` gives a finding that arises here its id and its evidence. `list_corrected` takes the earlier proofs
-        that the run has not found, and the valid ones among them. It returns those that a false rule has made.
+        `complete` gives a finding that arises here its id and its evidence.
         """
         self._superseded = dict.fromkeys(self._find_fully_checked(), EndReason.REFUTED)
         replaced_ids = find_hangs_of_a_replica(findings, list(self._select_valid().values()))
         self._superseded |= dict.fromkeys(replaced_ids, EndReason.REPLACED)
         self._add_found(findings)
-        self._end_absent(complete, list_corrected)
+        self._end_absent(complete)
         self._end_missing_markers()
         self._prefer_exact_classes()
         self._end_refuted()
@@ -205,12 +219,14 @@ class Comparison:
         findings = [finding for finding in findings if not self._is_left_alone(finding)]
         self._add(renewal.keep_earlier_ids(findings, self._select_valid()))
 
-    def _end_absent(self, complete: _Complete, list_corrected: _ListCorrected) -> None:
+    def _end_absent(self, complete: _Complete) -> None:
         absent = list(self._absent.values())
         valid = list(filter(self._is_valid, absent))
         all_findings = [proof.finding for proof in (*self._current.values(), *valid)]
         reasons, torn = find_endings(self.logs, valid, all_findings)
-        corrected = list_corrected(self._recall_findings(), absent, valid)
+        facts = self._recall_findings()
+        corrected = [proof for proof in absent if self._corrections.is_void(facts, proof)]
+        corrected += (proof for proof in valid if self._corrections.is_withdrawn(facts, proof))
         for proof in (*corrected, *(state for state, _ in pair_with_hangs(absent, corrected))):
             reasons[proof.finding_id] = EndReason.RULE_CORRECTED
         reasons = self._superseded | reasons
@@ -344,7 +360,7 @@ class Comparison:
             proof = replace(proof, outcome=self._open.remember(proof.finding))
             if earlier and self._is_valid(earlier):
                 is_weaker = renewal.knows_less(proof, earlier) and self._stays_open(earlier)
-                if is_weaker and not self._is_withdrawn(facts, earlier):
+                if is_weaker and not self._corrections.is_withdrawn(facts, earlier):
                     continue
                 if self._lacks_declaration(earlier):
                     continue  # Its declaration is for a run that has the settings.

@@ -49,7 +49,7 @@ def read_abort_list_rows(task: Task) -> Iterator[EntryRows]:
         for row in _describe_response(task, response)
     )
     for some in batched(rows, _ROWS_AT_ONCE, strict=False):
-        yield list_details(task, "sidecar", some)
+        yield list_details(task, "sidecar", list(some))
 
 
 def _read_bytes(task: Task) -> bytes:

@@ -17,7 +17,7 @@ from functools import partial
 
 from pipeline.applications.by_position.race_damage import name_offset_race
 from pipeline.detect import mixed_epochs, visibility
-from pipeline.earlier_releases.corrections import list_corrected
+from pipeline.earlier_releases.corrections import is_void, is_withdrawn
 from pipeline.earlier_releases.proofs import convert_proof
 from pipeline.gate.policy import suppress
 from pipeline.gold import findings as finding_rows
@@ -27,7 +27,7 @@ from pipeline.gold.certainty.advice import fit_advice
 from pipeline.gold.findings import MapDetectors
 from pipeline.gold.held_advice import wait_for_missed_markers, wait_for_wrong_offsets
 from pipeline.gold.leader_changes import add_leader_changes
-from pipeline.gold.lifecycle import Comparison, Followed, Memory
+from pipeline.gold.lifecycle import Comparison, Corrections, Followed, Memory
 from pipeline.gold.proofs.advice import recall_advice
 from pipeline.gold.proofs.reassessment import follow_declaration, weaken_outcome
 from pipeline.gold.registry.detectors import get_class
@@ -83,13 +83,12 @@ def follow(
     proofs = [convert_proof(facts, proof) for proof in proofs]
     proofs = [follow_declaration(facts, proof) for proof in proofs]
     memory = memory._replace(proofs=proofs)
-    comparison = Comparison(facts, unmet_needs, memory, run_id)
+    corrections = Corrections(is_void, partial(is_withdrawn, unmet_needs))
+    comparison = Comparison(facts, unmet_needs, memory, run_id, corrections)
     findings = detect(comparison.recall_facts(), unmet_needs, map_detectors)
     # Sets the statuses. It adds the earlier findings, and new ones for hangs that got the wrong marker. It ends
     # the false findings of earlier releases.
-    followed = comparison.follow(
-        findings, partial(_complete, facts), partial(list_corrected, unmet_needs)
-    )
+    followed = comparison.follow(findings, partial(_complete, facts))
     # Replaces the steps that are safe only if this run has seen the fault itself.
     findings = [
         replace(row, advice=recall_advice(proof))
