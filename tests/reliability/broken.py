@@ -119,7 +119,7 @@ OF_DETECTORS = {
         "detect/marker_audit.py",
         "if label == WRONG_OUTCOME.name and _get_transaction(txn) in right_elsewhere:",
         "if False:",
-        _planted("torn"),
+        "detect/test_marker_audit.py",
     ),
     "mixed_epochs": Break(
         "detect/mixed_epochs.py",
