@@ -424,7 +424,7 @@ class Comparison:
         if self._has_other_declaration(proof):
             return EndReason.DECLARATION_CHANGED
         if self._is_refuted(proof):
-            return None  # `end_refuted` comes after a more exact class has had its turn.
+            return None  # `_end_refuted` comes after a more exact class has had its turn.
         if (
             proof.finding_id in repaired_ids
             and proof.declaration

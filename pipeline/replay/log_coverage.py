@@ -21,7 +21,7 @@ from pipeline.wire.sidecars.visit_file import OpenTransaction
 from schemas.codes import LONG_SCAN_MS
 
 NEVER = -(2**62)
-"""A time before every event: history is complete."""
+"""A time before every event. As a start, it means "from the beginning", and as an end "not at all"."""
 ALWAYS = 2**62
 """A time after every event: nothing can have followed, the broker was stopped."""
 MAX_PAUSE_MS = 15_000
@@ -163,18 +163,20 @@ class PartitionCoverage(NamedTuple):
         gaps: The offsets that the copy has lost before its last batch (`next_marker.py`).
 
     Whether the copy has its end:
-        is_one_instant: All brokers were stopped cleanly before the copy, and its broker was among the last.
+        is_one_instant: All brokers were stopped cleanly before the copy, and its broker was among the last. A fetch
+            during which no transaction was active counts too.
         is_crash_image: Its broker died, whereas other brokers of the copy were stopped cleanly.
         may_end_early: The copy may lack the end of the log, so a late copy proves nothing.
         is_end_lost: The log went on after the last batch that was read, and that part is damaged or missing.
-        open_at_stop: If so, the first offsets of the transactions that were read whole, and that its producer
-            snapshot held open when the whole cluster was stopped.
+        open_at_stop: With `is_end_lost`, the first offsets of the transactions that were read whole, and that its
+            producer snapshot held open when the whole cluster was stopped.
         earlier: Where it ended in an earlier copy, if that is known.
         visit: What the running cluster said about it during a fetch.
         follows_noted_ends: A fetch took its end from its current leader, after it had noted those of the coordinators.
 
     Until when it was read:
-        read_until_ms: The latest time that a broker stamped in it; `ALWAYS` for a copy of one instant.
+        read_until_ms: The latest time that a broker stamped in it, or after a clean stop in any log of its broker.
+            `ALWAYS` for a copy of one instant.
         copied_ms: A replica that was current at this time was copied after it, so it counts as read until then.
         seen_ms: The log was probably copied after this time. That is enough for a doubt, but not for a finding.
         broker_until_ms: The newest time in any log of its broker.

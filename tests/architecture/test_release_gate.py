@@ -5,8 +5,8 @@ import subprocess
 import pytest
 
 from pipeline.model.installation import ROOT
-from tests.support.parts import COVERED, PARTS
-from tests.support.release_gate import CI, Gate, check
+from tests.support.parts import COVERED, PARTS, is_covered
+from tests.support.release_gate import CI, Gate, GateError, check
 
 ALWAYS_NEEDED = [CI, *(part for part in PARTS if part not in COVERED)]
 
@@ -15,7 +15,7 @@ class Clone:
     """Its first commit is the last release."""
 
     def __init__(self, folder):
-        self.root, self.results = folder / "clone", folder / "results"
+        self.root, self.results = folder / "clone", folder / "results.jsonl"
         self.root.mkdir()
         self.git("init")
         self.release = self.commit("README.md")
@@ -36,7 +36,7 @@ class Clone:
         self.git("commit", "--no-gpg-sign", "--message", path)
         return self.git("rev-parse", "HEAD").strip()
 
-    def check(self, *named, failing=(), during=lambda part: None):
+    def check(self, *named, variables=(), failing=(), during=lambda part: None):
         """Returns the exit code, and the parts that have run."""
         ran = []
 
@@ -45,7 +45,7 @@ class Clone:
             during(part)
             return part not in failing
 
-        return check(Gate(self.root, self.results, self.release), named, run), ran
+        return check(Gate(self.root, self.results, self.release), named, variables, run), ran
 
 
 @pytest.fixture
@@ -71,7 +71,7 @@ def test_a_killed_call_is_continued(clone):
     assert clone.check() == (0, ALWAYS_NEEDED[2:])
 
 
-@pytest.mark.parametrize("path", ["pipeline/mirror/new.py", "tests/broker/test_mirror_maker.py"])
+@pytest.mark.parametrize("path", ["pipeline/mirror/größe.py", "tests/broker/test_mirror_maker.py"])
 def test_a_part_about_brokers_runs_after_each_change_of_what_it_covers(clone, path):
     for _ in range(2):
         clone.commit(path)
@@ -100,19 +100,49 @@ def test_a_clone_without_the_last_release_needs_all_parts(clone):
 
 def test_changed_files_give_no_result(clone):
     clone.change("README.md")
-    assert clone.check() == (2, [])
+    with pytest.raises(GateError, match=r"README\.md"):
+        clone.check()
     assert clone.check("laws") == (0, ["laws"])
     assert not clone.results.exists()
 
 
 def test_a_change_during_the_call_gives_no_result(clone):
-    code, _ = clone.check(during=lambda _: clone.change("README.md"))
-    assert code == 1
-    assert not clone.results.exists()
+    clone.check()
+    with pytest.raises(GateError, match="junk"):
+        clone.check("laws", during=lambda _: clone.change("junk"))
+    (clone.root / "junk").unlink()
+    assert clone.check() == (0, ["laws"])
+
+
+def test_a_variable_that_chooses_tests_gives_no_result(clone):
+    with pytest.raises(GateError, match="PYTEST_ADDOPTS"):
+        clone.check(variables=["PYTEST_ADDOPTS"])
+    assert clone.check("laws", variables=["AUDIT_SEEDS"]) == (0, ["laws"])
+    assert clone.check(variables=["BROKER_CACHE", "PATH"]) == (0, ALWAYS_NEEDED)
+
+
+def test_a_failure_on_a_commit_that_the_clone_lacks_still_counts(clone):
+    clone.check("stores", failing=["stores"])
+    clone.results.write_text(clone.results.read_text().replace(clone.release, "0" * 40))
+    assert clone.check() == (0, [*ALWAYS_NEEDED, "stores"])
+
+
+def test_a_damaged_result_is_named(clone):
+    clone.check("laws")
+    clone.results.write_text(clone.results.read_text().replace("true", '"false"'))
+    with pytest.raises(GateError, match="Line 2 of"):
+        clone.check()
+
+
+def test_a_part_covers_the_helpers_of_its_tests():
+    assert is_covered("broker-mirrors", "tests/broker/conftest.py")
+    assert not is_covered("stores", "tests/broker/conftest.py")
+    assert not is_covered("stores", "docs/examples/eos-test/test_orders.py")
 
 
 def test_an_unknown_part_is_refused(clone):
-    assert clone.check("laws", "lawz") == (2, [])
+    with pytest.raises(GateError, match="lawz"):
+        clone.check("laws", "lawz")
 
 
 def test_each_covered_path_exists():

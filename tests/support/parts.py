@@ -87,6 +87,7 @@ PARTS = {
 }
 """How the ids of each part's tests begin after `tests/`. Split a part that needs more than 25 minutes on two cores."""
 
+_FOR_ALL_TESTS = (".python-version", "tests/conftest.py")
 _LAB = ("tests/lab/",)
 _FORMATS = (*_LAB, "pipeline/wire/")
 _FETCHES = (*_FORMATS, "pipeline/bronze/cluster/")
@@ -149,3 +150,15 @@ def may_hold(part: str, module: str) -> bool:
     """Whether some tests of a module, such as `tests/broker/test_show.py`, can belong to a part."""
     is_divided = any(f"tests/{prefix}".startswith(f"{module}::") for prefix in PARTS[part])
     return is_divided or find_part(module) == part
+
+
+def is_covered(part: str, path: str) -> bool:
+    """Whether the change of a file makes a part necessary. A helper of tests counts for all parts of its folder."""
+    if part not in COVERED or path.startswith((*COVERED[part], *_FOR_ALL_TESTS)):
+        return True
+    if not path.startswith("tests/"):
+        return False
+    if path.rpartition("/")[2].startswith("test_"):
+        return may_hold(part, path)
+    folders = tuple(f"tests/{prefix.partition('/')[0]}/" for prefix in PARTS[part])
+    return path.startswith(folders)

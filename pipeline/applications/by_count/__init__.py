@@ -5,5 +5,5 @@
     inferred/       Does an application without a declaration look faulty? For `application_offsets.py`.
     declared/       Do the counts keep to the user's declaration? For `declared_application.py`.
 
-Both detectors describe the one value of `assessment.py`, so they cannot disagree about a count.
+`assessment.py` counts each application once. Both detectors report from it, so they cannot disagree about a count.
 """

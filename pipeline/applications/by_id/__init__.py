@@ -9,6 +9,7 @@ The folders follow a record:
     report/     Makes findings and advice of them, for the detector in `delivery.py`.
 
 The first three use Spark, and `pipeline/run/stages/delivery.py` runs them. The last two only read the stored rows.
+A producer has fewer steps: `account/sends` also decides whether a missing send is due, and finds its cause.
 `record_rules/` measures `gate.records` with the same readers and the same join.
 
     Where is it decided that a missing send is lost?        account/sends/judgement.py

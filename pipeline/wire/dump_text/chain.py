@@ -9,7 +9,8 @@ line, and people cut lines out of a dump. For example:
     3      100        100
     4      400        100     No later line begins at 200. So lines were removed, and 200 to 399 is a `Hole`.
 
-Only a later line tells these two cases apart, so each line waits in a short queue before the section gets its batch.
+Only a later line tells these two cases apart, so each line waits in a short queue before its batch is added to the
+`Section`, which holds what the dump shows of one segment.
 """
 
 from collections import deque
@@ -22,7 +23,7 @@ from pipeline.wire.dump_text.keyed import Entry
 from pipeline.wire.dump_text.section import EDITED, Hole, NotRead, Section
 
 _MAX_WAITING_BATCHES = 64
-"""So many batch lines in one value are recognised as text."""
+"""Fewer batch lines than this in one value are recognised as text."""
 _MAX_WAITING_ENTRIES = 10_000
 """With more decoded records in the queue, only the newest batch waits. That bounds the memory."""
 

@@ -1,6 +1,6 @@
 """Counts the output of each transaction for an account.
 
-An account is a group with one of its declarations, whose outputs alone count, or a group with all that it writes.
+An account is one way to count the output of a group: only the topics that a declaration names, or all that it writes.
 For example, the group `billing` is declared with the output `invoices`. One of its transactions writes 5 invoices and
 2 records to `audit-log`. Its output is 5 for the declared account, and 7 for the account `UNDECLARED`.
 """

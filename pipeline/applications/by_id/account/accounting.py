@@ -13,6 +13,9 @@ An excuse needs evidence. The two kinds of declaration differ only in the eviden
     be spelled otherwise        an output without a partner is alike. The       `payloads/identity.py`
                                 loss is then reported, but not proven.
 
+The files of the last column are in this folder, in `read` or in `match`. If a log is damaged or an id cannot be read,
+that is no excuse but a doubt, and the run does not pass.
+
 No excuse lets a declaration pass that has never decided a record (`doubt_undecided`).
 
 For example, a topic is copied on Friday. Retention has removed 5,000 offsets of partition 0, all from before Monday.

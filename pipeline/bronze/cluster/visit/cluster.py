@@ -9,8 +9,8 @@ A transaction hangs if the leader reports it as open with the same first offset 
 does not list the partition in step 2. Every transaction that is not clearly healthy is checked again, and a hang is
 reported only if two rounds in a row show it.
 
-`visit_hidden` first checks that no topic is hidden, and `visit_followers` afterwards asks the in-sync followers.
-`visit_groups` asks the group coordinators.
+`hidden.py` first checks that no topic is hidden, and `followers.py` afterwards asks the in-sync followers.
+`groups.py` asks the group coordinators.
 """
 
 import time

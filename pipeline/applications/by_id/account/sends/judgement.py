@@ -1,5 +1,9 @@
 """Decides what it means that an acknowledged send has no readable record, and why a lost one is missing.
 
+`_list_conditions` gives each such send one of the states in `states.py`, and the last of them is "lost". Three steps of
+`check.py` can still change that: a removed offset may excuse it (`excused_sends.py`), a loss of an earlier run stays
+lost (`nights.py`), and so does a waiting row that its source has deleted (`awaited_sends.py`).
+
 Tests: `tests/applications/by_id/sends/test_send_cases.py`.
 """
 

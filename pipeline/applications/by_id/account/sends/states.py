@@ -6,7 +6,7 @@ from schemas.delivery import DeliveryObstacle, InputCount
 
 
 class SendState(StrEnum):
-    """A send gets the first state that fits. `judgement.py` has the conditions."""
+    """`judgement.py` has the conditions. Of several rows with one id, the state that comes first here counts."""
 
     MAYBE_SAME_ID = "maybe_same_id"
     """Its id has a record, but that of an earlier row. Its own offset holds another send."""
