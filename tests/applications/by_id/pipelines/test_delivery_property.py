@@ -5,8 +5,8 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from pipeline.applications.by_id.match import matching
 from pipeline.applications.by_id.match.due import due_offsets
+from pipeline.applications.by_id.read.topics import log_shares
 from schemas.delivery import InputCount, OutputCount
 from tests.applications.by_id.pipelines.changing_pipelines import (
     Compacted,
@@ -170,14 +170,14 @@ def test_the_ranges_hold_the_damaged_records(spark, tmp_path, monkeypatch, seed)
         for design, kind, fault in designs
     ]
     compacted = [pipeline for pipeline in pipelines if isinstance(pipeline, Compacted)]
-    list_tasks = matching.list_record_tasks
+    list_tasks = log_shares.list_record_tasks
 
     def list_fetching_tasks(facts, *arguments):
         for pipeline in compacted:
             pipeline.offer_payloads(facts.plan)
         return list_tasks(facts, *arguments)
 
-    monkeypatch.setattr(matching, "list_record_tasks", list_fetching_tasks)
+    monkeypatch.setattr(log_shares, "list_record_tasks", list_fetching_tasks)
     unchecked = Counter()
     for _ in range(3 if seed else 2):
         for pipeline in pipelines * 3:
