@@ -21,6 +21,7 @@ theme:
   navigation_depth: 3
   titles_only: true
 extra_css: [site.css]
+extra_javascript: [search/main.js, search.js]
 plugins:
   - search
 markdown_extensions:

@@ -3,14 +3,20 @@
 import json
 import re
 import shutil
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from threading import Thread
+from urllib.parse import urlencode
 
 import pytest
 from mkdocs.commands.build import build
 from mkdocs.config import load_config
 from mkdocs.exceptions import Abort
+from selenium.webdriver.support.wait import WebDriverWait
 
 from pipeline.model.installation import ROOT
+from tests.support.browser import open_browser
 
 pytestmark = pytest.mark.slow
 
@@ -42,6 +48,32 @@ def test_every_page_is_there_and_loads_nothing_from_elsewhere(site: Path) -> Non
     for file in site.rglob("*.html"):
         for address in LOADED.findall(file.read_text(encoding="utf-8")):
             assert not address.startswith(("http", "//")), (file, address)
+
+
+@pytest.fixture(scope="module")
+def browser_and_address(site: Path):
+    """The search needs a server."""
+    handler = partial(SimpleHTTPRequestHandler, directory=site)
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server, open_browser() as browser:
+        Thread(target=server.serve_forever, daemon=True).start()
+        yield browser, f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+@pytest.mark.parametrize("words", ["--incremental", "error: timeout"])
+def test_an_option_and_a_pasted_error_can_be_searched(browser_and_address, words: str) -> None:
+    browser, address = browser_and_address
+    browser.get(f"{address}/search.html?{urlencode({'q': words})}")
+    results = "css selector", "#mkdocs-search-results article"
+    assert WebDriverWait(browser, 60).until(lambda _: browser.find_elements(*results))
+
+
+def test_the_search_box_stays_in_view(browser_and_address) -> None:
+    browser, address = browser_and_address
+    browser.get(f"{address}/reference/streams.html")
+    script = """document.querySelector('.wy-side-scroll').scrollTop = 400;
+        return document.querySelector('input[name=q]').getBoundingClientRect().top"""
+    assert 0 <= browser.execute_script(script) < 200
 
 
 def test_only_the_lists_of_columns_are_outside_the_search(site: Path) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
+from selenium.webdriver.support.select import Select
 
 from pipeline.gold.figure_queries import compute_figures
 from pipeline.gold.figures import read_figures, store_figures
@@ -184,6 +185,58 @@ def test_a_linked_finding_is_open(browser: Any, tmp_path: Path) -> None:
     assert _count(browser, ".finding[open]") == _count(browser, f"{anchor}[open]") == 1
 
 
+def test_a_link_shows_only_its_own_advice_after_a_search(browser: Any, tmp_path: Path) -> None:
+    billing, ledger = (
+        finding(code="application_offsets", group_id=name, partition=number, title=name)
+        for number, name in enumerate(["billing", "ledger"])
+    )
+    anchor = f"#f-{ledger['finding_id'][:12]}"
+    browser.get(_write_page(tmp_path, [billing, ledger]).as_uri())
+    _search(browser, "billing")
+    browser.find_element("css selector", f"#f-{billing['finding_id'][:12]} > summary").click()
+    browser.execute_script("scrollTo(0, 0)")
+    browser.find_element("css selector", f".problems a[href='{anchor}']").click()
+    browser.execute_async_script("requestAnimationFrame(() => setTimeout(arguments[0], 120))")
+    assert _count(browser, ".finding[open]") == _count(browser, f"{anchor}[open]") == 1
+    assert browser.find_element("id", "search").get_attribute("value") == ""
+    top = f"return document.querySelector('{anchor}').getBoundingClientRect().top"
+    assert 0 <= browser.execute_script(top) < 200
+
+
+def test_the_list_follows_the_controls_after_going_back(browser: Any, tmp_path: Path) -> None:
+    browser.get(_write_page(tmp_path, _build_findings(12)).as_uri())
+    Select(browser.find_element("id", "by-severity")).select_by_value("minor")
+    Select(browser.find_element("id", "sort")).select_by_value("code")
+    browser.get("about:blank")
+    browser.back()
+    browser.execute_async_script("setTimeout(arguments[0], 120)")
+    assert browser.find_element("id", "by-severity").get_attribute("value") == "minor"
+    shown = browser.find_elements("css selector", ".finding:not([hidden])")
+    assert [row.get_attribute("data-code") for row in shown] == sorted(CODES * 2)
+
+
+@pytest.mark.parametrize("entry", [".finding", ".application"])
+def test_a_focused_entry_has_a_ring(browser: Any, tmp_path: Path, entry: str) -> None:
+    browser.get(_write_page(tmp_path, [finding(code="application_offsets", group_id="g")]).as_uri())
+    summary = browser.find_element("css selector", f"{entry} > summary")
+    browser.execute_script("arguments[0].scrollIntoView({block: 'center'})", summary)
+    # What lies outside an entry is clipped, so the ring has to show inside it.
+    plain = summary.screenshot_as_png
+    browser.execute_script("arguments[0].focus({focusVisible: true})", summary)
+    assert summary.screenshot_as_png != plain
+    assert summary.value_of_css_property("outline-offset").startswith("-")
+
+
+def test_the_address_names_the_opened_finding(browser: Any, tmp_path: Path) -> None:
+    findings = [finding(partition=number) for number in range(2)]
+    anchor = f"#f-{findings[1]['finding_id'][:12]}"
+    page = _write_page(tmp_path, findings).as_uri()
+    browser.get(page)
+    for address in (page + anchor, page):
+        browser.find_element("css selector", f"{anchor} > summary").click()
+        assert browser.current_url == address
+
+
 def test_a_consequence_is_inside_its_cause_and_can_be_found(browser: Any, tmp_path: Path) -> None:
     pinned = finding(code="lso_pinned")
     page = _write_page(tmp_path, [finding(), finding(partition=1), pinned])
@@ -227,6 +280,20 @@ def test_nothing_is_wider_than_the_screen(browser: Any, tmp_path: Path, width: i
     browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
     assert wide <= width
     assert (beyond > 0) is (width < 500), "a timeline scrolls in its own box"
+
+
+def test_a_phone_shows_the_marked_event_of_a_timeline(browser: Any, tmp_path: Path) -> None:
+    metrics = {"width": 400, "height": 800, "deviceScaleFactor": 1, "mobile": True}
+    browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+    marked = finding(code="marker_audit", first_offset=1, last_offset=1)
+    browser.get(f"{_write_page(tmp_path, [marked]).as_uri()}#f-{marked['finding_id'][:12]}")
+    browser.execute_async_script("requestAnimationFrame(() => setTimeout(arguments[0], 120))")
+    script = """const plot = document.querySelector('.finding .plot');
+        return [plot.scrollLeft, plot.querySelector('.alert').getBoundingClientRect().right]"""
+    scrolled, right = browser.execute_script(script)
+    browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+    assert scrolled > 0
+    assert 0 < right < 400
 
 
 @pytest.mark.full

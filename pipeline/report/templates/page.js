@@ -62,7 +62,7 @@
   const orders = {
     number: (a, b) => a.data.number - b.data.number,
     time: (a, b) => b.data.time - a.data.time || a.data.number - b.data.number,
-    topic: (a, b) => a.data.topic.localeCompare(b.data.topic) || a.data.number - b.data.number,
+    topic: (a, b) => a.data.topic.localeCompare(b.data.topic, "en", { numeric: true }) || a.data.number - b.data.number,
     code: (a, b) => a.data.code.localeCompare(b.data.code) || a.data.number - b.data.number,
   };
   let searchTimer = 0;
@@ -73,9 +73,10 @@
   for (const name of facets) {
     document.getElementById("by-" + name).addEventListener("change", filter);
   }
-  sort.addEventListener("change", () => {
+  const order = () => {
     list.append(...rows.slice().sort(orders[sort.value]).map((row) => row.element));
-  });
+  };
+  sort.addEventListener("change", order);
   form.addEventListener("submit", (event) => { event.preventDefault(); filter(); });
   const unfold = document.getElementById("unfold");
   unfold.addEventListener("click", () => {
@@ -89,7 +90,12 @@
     const target = location.hash.startsWith("#f-") && document.getElementById(location.hash.slice(1));
     if (!target) { return; }
     const entry = target.closest("#list > .finding");
-    entry.hidden = target.hidden = false;
+    if (entry.hidden || target.hidden) {
+      for (const control of form.querySelectorAll("input, select:not(#sort)")) { control.value = ""; }
+      filter();
+    }
+    // The advice of another open finding could be taken for that of this one.
+    for (const finding of list.querySelectorAll(".finding[open]")) { finding.open = false; }
     entry.open = target.open = true;
     target.scrollIntoView();
   };
@@ -98,6 +104,24 @@
   document.addEventListener("click", (event) => {
     if (event.target.hash === location.hash) { openLinkedFinding(); }
   });
+  // The address names the finding that the reader has opened, so that it can be shared.
+  list.addEventListener("click", (event) => {
+    const finding = event.target.closest(".finding > summary")?.parentElement;
+    if (!finding) { return; }
+    history.replaceState(null, "", finding.open ? location.pathname + location.search : "#" + finding.id);
+  });
+  // On a narrow screen, a timeline scrolls in its box. Begin at the event that the finding is about.
+  list.addEventListener("toggle", ({ target }) => {
+    const plot = target.open && target.querySelector(":scope > .body > .plot");
+    const mark = plot && plot.querySelector(".alert");
+    if (!mark) { return; }
+    plot.scrollLeft += mark.getBoundingClientRect().left - plot.getBoundingClientRect().left - plot.clientWidth / 2;
+  }, true);
+  // If the reader comes back to the page, the browser restores the controls, but sends no event for them.
+  window.addEventListener("pageshow", () => setTimeout(() => {
+    if (sort.value !== "number") { order(); }
+    filter();
+  }));
   filter();
   openLinkedFinding();
 })();

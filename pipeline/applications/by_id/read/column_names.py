@@ -22,10 +22,15 @@ def find_columns(name: str, found: Sequence[str]) -> list[int]:
     ]
 
 
+def split_names(found: Sequence[str]) -> list[str]:
+    """Divides a header that was read with another separator than its own."""
+    return [word.strip() for name in found for word in re.split(f"[{''.join(SEPARATORS)}]", name)]
+
+
 def describe_columns(found: Sequence[str]) -> str:
-    """Lists the columns of a file. If it has no header, they are a row, whose values no message may hold."""
+    """Lists the columns of a file, unless they look like values, which no message may hold."""
     names = [name.strip("\ufeff") for name in found]
-    words = [word.strip() for name in names for word in re.split(f"[{''.join(SEPARATORS)}]", name)]
+    words = split_names(names)
     if any(_PART_OF_A_VALUE.search(word) or not _NAME.fullmatch(word) for word in words):
         return "Its first row does not look like the names of columns"
     more = ", ..." if len(names) > MAX_LISTED_COLUMNS else ""

@@ -183,6 +183,14 @@ def test_a_named_delta_table_is_current_without_a_refresh(spark, tmp_path, monke
         spark.sql("DROP TABLE unrefreshed")
 
 
+def test_the_first_row_of_a_csv_file_without_a_header_is_not_quoted(spark, tmp_path):
+    (tmp_path / "rows.csv").write_text("Erika Muster,Lindenweg\nMax Muster,Ahornweg\n")
+    query = f"SELECT * FROM csv.`{tmp_path}/rows.csv` WITH (header=true)"
+    with pytest.raises(WrongTable) as error:
+        open_table(spark, declare_query(query))
+    assert "Muster" not in str(error.value)
+
+
 def test_the_hint_for_a_csv_file_works(spark, tmp_path):
     (tmp_path / "rows.csv").write_text("partition,offset\n0,7\n")
     query = f"SELECT * FROM csv.`{tmp_path}`"
@@ -203,7 +211,7 @@ def test_the_hint_for_a_csv_file_works(spark, tmp_path):
             " partition",
             "ignoreLeadingWhiteSpace=true, ignoreTrailingWhiteSpace=true",
         ),
-        (b"Orders export\npartition,offset\n0,7\n", "Orders export", ""),
+        (b"Orders export\npartition,offset\n0,7\n", "title", ""),
         ("partition,offset\n0,7\n".encode("utf-16"), "UTF-16", ""),
     ],
 )

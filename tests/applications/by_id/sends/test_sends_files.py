@@ -142,6 +142,13 @@ def test_a_last_line_without_its_end_may_be_half_written(read, encoding):
     assert read(CLEAN.rstrip().encode(encoding)).unfinished_line == 3
 
 
+def test_the_first_row_of_a_file_without_a_header_is_not_quoted(read):
+    with pytest.raises(UnreadableSends) as error:
+        read("Erika Muster,Lindenweg\nMax Muster,Ahornweg\n")
+    assert "header" in str(error.value)
+    assert "Muster" not in str(error.value)
+
+
 def test_a_header_alone_has_no_sends_and_the_usual_types(read):
     rows = read("id,time,offset,outcome").rows
     assert (len(rows), rows.schema) == (0, read(CLEAN).rows.schema)

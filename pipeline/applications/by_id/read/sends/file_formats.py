@@ -150,7 +150,7 @@ def _decode_columns(
 
 
 def _find_header(lines: Sequence[str], names: Sequence[str]) -> _Header:
-    """Returns the first line with the most declared columns. Without any, it is the widest line."""
+    """Returns the first line with the most declared columns. A line without any may be a row, so none is quoted."""
     candidates = [
         _Header(
             number, separator, next(csv.reader([line], delimiter=separator, skipinitialspace=True))
@@ -166,7 +166,11 @@ def _find_header(lines: Sequence[str], names: Sequence[str]) -> _Header:
         return sum(bool(find_columns(name, header.names)) for name in names)
 
     best = max(candidates, key=count_declared)
-    return best if count_declared(best) else max(candidates, key=lambda header: len(header.names))
+    if not count_declared(best):
+        raise FileProblem(
+            f"has no column {', '.join(names)}. If it has no header, add one. Otherwise declare the names in its header"
+        )
+    return best
 
 
 def _read_csv_batches(file: File, header: _Header) -> Iterator[tuple[pa.RecordBatch, Array]]:

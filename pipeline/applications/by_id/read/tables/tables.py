@@ -20,6 +20,7 @@ from pipeline.applications.by_id.read.column_names import (
     SEPARATORS,
     describe_columns,
     find_columns,
+    split_names,
 )
 from pipeline.applications.by_id.read.payloads.identity import HASH_COLUMNS, hash_columns
 from pipeline.applications.by_id.read.tables.offsets import measure_partitions, reduce_to_blocks
@@ -341,7 +342,11 @@ def _explain_csv(table: Location, file_name: str, found: Sequence[str], wanted: 
     separator = next((sign for sign in SEPARATORS if sign in found[0]), None) if found else None
     if any("\0" in column for column in found):
         return f"{source}. The file seems to be in UTF-16. Save it as UTF-8"
-    listing = "" if table.is_private else f"{source}. {describe_columns(found)}"
+    # Unless the line has a declared name, it may be a row, which no message may quote.
+    is_header = find_columns(wanted, split_names(found))
+    listing = (
+        f"{source}. {describe_columns(found)}" if is_header and not table.is_private else source
+    )
     if find_columns(wanted, found):
         options = "ignoreLeadingWhiteSpace=true, ignoreTrailingWhiteSpace=true"
         return f"{listing}. The names have spaces around them, so add {options} to WITH (...)"
@@ -349,7 +354,7 @@ def _explain_csv(table: Location, file_name: str, found: Sequence[str], wanted: 
         return (
             f"{listing}. If {separator!r} separates the values, add sep={separator!r} to WITH (...)"
         )
-    return f"{listing}. If a title is above the header, remove it"
+    return f"{listing}. Check that its first line is a header with this name, and no title"
 
 
 @contextmanager
