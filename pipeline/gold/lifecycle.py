@@ -295,7 +295,10 @@ class Comparison:
             result.recalled[key] = proof
             finding = self._recall(proof)
             if self._stays_open(proof):
-                result.findings.append(self._mark_current(finding))
+                is_earlier_night = proof.as_of_ms < self.logs.as_of_ms
+                result.findings.append(
+                    self._mark_current(finding, is_earlier_night=is_earlier_night)
+                )
             else:
                 result.findings.append(replace(finding, status="not_seen"))
                 if obstacle := self._explain_unchecked(proof):
@@ -520,9 +523,11 @@ class Comparison:
             )
         return finding if proof.is_proven else replace(finding, proven_by=None)
 
-    def _mark_current(self, finding: Finding) -> Finding:
+    def _mark_current(self, finding: Finding, *, is_earlier_night: bool = False) -> Finding:
+        """An earlier night may have had this run's id. Its proof is still not one that this run has made."""
+        is_own = finding.proven_by == self._run_id and not is_earlier_night
         return replace(
             finding,
             status="open" if finding.finding_id in self._memory.previous_statuses else "new",
-            proven_by=None if finding.proven_by == self._run_id else finding.proven_by,
+            proven_by=None if is_own else finding.proven_by,
         )

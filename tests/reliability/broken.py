@@ -41,7 +41,7 @@ OF_DETECTORS = {
         "detect/committed_offset.py",
         "if history.is_beyond_end)",
         "if not history.is_beyond_end)",
-        _planted("regressed"),
+        "detect/test_committed_offset.py",
     ),
     "consumer_history": Break(
         "applications/by_position/consumer_history.py",

@@ -25,7 +25,9 @@ def test_the_source_has_the_rule_once(name):
 @pytest.mark.spark
 @pytest.mark.slow
 @pytest.mark.full
-@pytest.mark.parametrize("name", BREAKS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in BREAKS]
+)
 def test_a_broken_rule_turns_the_suite_red(name):
     """CI shows that each guard passes with the right rule. A guard that only crashes proves nothing."""
     guard = f"tests/{BREAKS[name].guard}"

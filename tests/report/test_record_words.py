@@ -71,6 +71,14 @@ def test_an_unproven_loss_is_possibly_lost_everywhere(tmp_path, entry, counts):
     assert f"topic: 3 {POSSIBLY_LOST}" in page
 
 
+def test_an_application_counts_the_open_loss_of_an_earlier_night(tmp_path):
+    columns = {"code": "delivery", "class": "lost", "record_count": 3, "proven_by": "earlier"}
+    loss = finding(**columns, status="open", group_id="relay", topic="orders")
+    output, about = write_deliveries(tmp_path, PIPELINE, [{}], [loss])
+    view = read_views(output, [loss], about)["relay"]
+    assert "3 lost" in view.describe_output(view.deliveries[0])
+
+
 @pytest.mark.parametrize(
     ("times_ms", "since_ms"),
     [((START_MS, START_MS + 5_000), START_MS + 5_000), ((START_MS, None), None)],

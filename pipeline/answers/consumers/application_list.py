@@ -26,7 +26,7 @@ def print_applications(
         heading = f"{view.group_id}: {view.state_text}"
         print_line(target, heading, COLOURS.get(view.state, ""), "  ")
         flows = [*_describe("It read", view.inputs), *_describe("It wrote", view.outputs)]
-        flows += [delivery.describe() for delivery in view.deliveries]
+        flows += map(view.describe_output, view.deliveries)
         print_line(target, " ".join(flows), prefix="    ")
     if command_for_all and views[MAX_LISTED:]:
         print_line(target, f"To see the other {len(views) - MAX_LISTED:,} too:")

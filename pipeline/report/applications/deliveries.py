@@ -140,11 +140,13 @@ class Delivery(NamedTuple):
     def latest(self) -> DeliveryCount:
         return self.runs[-1]
 
-    def describe(self) -> str:
+    def describe(self, findings: Iterable[Finding] = ()) -> str:
+        """Takes the findings about this output, which may have more than the run has counted."""
         version = self.latest.table_version
         # The table of a producer is its source.
         read = f" (version {version})" if self.is_table and version is not None else ""
-        return f"To {self.output}{read}: {self.latest.describe()}."
+        uncounted = describe_uncounted(self.latest, findings)
+        return f"To {self.output}{read}: {self.latest.describe()}{uncounted}."
 
     def tabulate(self) -> list[list[str]]:
         """Returns a heading and the newest runs, or nothing if there is only one run."""

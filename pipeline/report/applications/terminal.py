@@ -38,7 +38,8 @@ def print_view(
         print_labelled(target, [("Times", period)])
     print_labelled(target, [("Counts", note) for note in view.notes])
     for delivery in view.deliveries:
-        _print_delivery(target, delivery)
+        print_labelled(target, [("Delivery", view.describe_output(delivery))])
+        _print_runs(target, delivery)
     for number, (level, text) in enumerate(view.history):
         print_line(target, text, COLOURS.get(level, ""), f"{'' if number else 'History':10}- ")
     print_labelled(target, [("Result", f"{view.describe_state()} {view.caveat}")])
@@ -61,9 +62,8 @@ def print_view(
     print_declaration(target, view.declaration)
 
 
-def _print_delivery(target: Console, delivery: Delivery) -> None:
+def _print_runs(target: Console, delivery: Delivery) -> None:
     """Prints the runs as a table if there is room, and otherwise as sentences."""
-    print_labelled(target, [("Delivery", delivery.describe())])
     rows = delivery.tabulate()
     widths = [max(map(len, column)) for column in zip(*rows)]
     for row in rows:

@@ -250,6 +250,10 @@ class ApplicationView(NamedTuple):
             "The counts of its input topics leave out the records of that transaction. " + found
         )
 
+    def describe_output(self, delivery: Delivery) -> str:
+        """A stored finding does not say about which of several outputs it is."""
+        return delivery.describe(self.findings if len(self.deliveries) == 1 else ())
+
     def describe_delivery(self) -> str:
         """Counts what became of its input. The text is empty unless its records are compared."""
         return "; ".join(delivery.latest.describe() for delivery in self.deliveries)

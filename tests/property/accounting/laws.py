@@ -40,7 +40,7 @@ def a_pass_hides_no_loss(trial: Trial) -> Iterator[str]:
             yield f"night {number} passes with {truth.plain_repeat_count} repeated records"
         for reason in truth.blind_spots if not is_accepted else ():
             yield f"night {number} passes, although {reason}"
-        if unchecked_count > truth.removed_count + truth.early_count:
+        if unchecked_count > truth.removed_count + truth.early_count + truth.twin_count:
             yield f"night {number} excuses {unchecked_count} records with {truth.removed_count} removed offsets"
 
 

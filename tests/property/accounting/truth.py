@@ -31,6 +31,7 @@ class Truth(NamedTuple):
         plain_repeat_count: Repeated records whose input and outputs are all in the copy.
         removed_count: The offsets that the broker has removed from the output, or from the input of a table.
         early_count: The records that are older than the application or its topic, or are in a first commit.
+        twin_count: The other records with the id of one of those. Nothing shows which of the two an output is for.
         blind_spots: Why the copy cannot show that all is well, whether or not something is lost.
         is_whole: No offset or row has been removed or damaged, and no lost record has two spellings.
         lost_places: Where a finding may name the records of `ever_lost_count`.
@@ -49,6 +50,7 @@ class Truth(NamedTuple):
     plain_repeat_count: int
     removed_count: int
     early_count: int
+    twin_count: int
     blind_spots: tuple[str, ...]
     is_healthy: bool
     is_whole: bool
@@ -97,6 +99,8 @@ class _Stock:
         repeated_ids = {duty.event.id for duty in duties if len(duty.outputs) > 1}
         repeated_ids |= {duty.event.id for duty in duties if duty.was_orphan_twin}
         single = [duty for duty in duties if duty.event.id not in repeated_ids]
+        early = [duty for duty in duties if duty.is_in_first_commit or not duty.is_owed]
+        early_ids = {duty.event.id for duty in early}
         return Truth(
             arrived_count=sum(len(duty.inputs) for duty in duties if duty.outputs),
             lost_count=sum(self._weigh(duty) for duty in duties if duty.is_lost),
@@ -111,7 +115,8 @@ class _Stock:
             unkept_count=self._count_unkept(),
             plain_repeat_count=0 if may_repeat else self._count_plain_repeats(),
             removed_count=sum(not entry.is_present for entry in self._list_output() or entries),
-            early_count=sum(duty.is_in_first_commit or not duty.is_owed for duty in duties),
+            early_count=len(early),
+            twin_count=sum(duty.event.id in early_ids for duty in duties) - len(early),
             blind_spots=tuple(self._list_blind_spots()),
             is_healthy=not (lost or application.has_stalled or (surplus_count and not may_repeat)),
             is_whole=all(entry.is_present for entry in entries + inputs)
