@@ -57,27 +57,27 @@ OF_DETECTORS = {
     ),
     "coordinator_state": Break(
         "detect/coordinator_state.py",
-        "if any(steps.violation_count for",
-        "if all(steps.violation_count for",
+        "if label == DOUBLE_EPOCH_BUMP.name and (",
+        "if label != DOUBLE_EPOCH_BUMP.name or (",
         _planted("illegal_transition"),
     ),
     "damaged_log": Break(
         "detect/damaged_log.py",
         "is_leftover = is_stray and offset < place.log_end_offset",
         "is_leftover = False",
-        "detect/test_damaged_log.py",
+        "bronze/inputs/test_ordinary_copies.py::test_a_snapshot_of_a_deleted_topic",
     ),
     "declared_application": Break(
         "applications/by_count/declared_application.py",
         "if deviation.behaviour is None:",
         "if deviation.behaviour is not None:",
-        "applications/by_count/test_faulty_services.py",
+        "applications/by_count/test_faulty_services.py::test_alarms_and_doubts[loss_and_duplicate_on_both_sides_of_a_reset]",
     ),
     "delivery": Break(
         "applications/by_id/account/pipelines/judgement.py",
         "if not log.is_intact:",
         "if False:",
-        "applications/by_id/pipelines/test_delivery_cases.py",
+        "applications/by_id/pipelines/test_excused_records.py::test_a_damaged_output_proves_no_loss",
     ),
     "duplicate_batch": Break(
         "detect/duplicate_batch.py",
@@ -223,7 +223,7 @@ OF_EXCUSES = {
         "applications/by_id/account/pipelines/judgement.py",
         "if total.is_respelled:",
         "if False:",
-        "applications/by_id/pipelines/test_excused_records.py",
+        "applications/by_id/pipelines/test_excused_records.py::test_another_spelling_proves_nothing_and_does_not_pass",
     ),
 }
 """One for each row of the table in `accounting.py`."""

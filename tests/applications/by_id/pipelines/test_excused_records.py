@@ -42,6 +42,13 @@ class Relay(Pipeline):
         self.broker.cleaner_offsets[partition] = self.broker.get_end(partition)
         return self
 
+    def damage(self, partition, offset):
+        """Changes the last byte of a batch, so that its checksum is wrong."""
+        batch = self.broker.logs[partition][offset]
+        content = batch.content[:-1] + bytes([batch.content[-1] ^ 1])
+        self.broker.logs[partition][offset] = batch._replace(content=content)
+        return self
+
     def expire(self, partition):
         self.broker.log_starts[partition] = self.broker.get_end(partition)
         return self
@@ -222,6 +229,8 @@ def write_with_event_times(relay):
 @pytest.fixture(scope="module")
 def compacted_nights(spark, tmp_path_factory):
     broker, root = Broker(random.Random(0)), tmp_path_factory.mktemp("compacted")
+    damaged = Relay(broker, "damaged").relay("abcde")
+    damaged.damage(damaged.output, 2)
     event_times = write_with_event_times(Relay(broker, "event_times"))
     wrong_repair = Relay(broker, "wrong_repair").relay("abc").write(*"xy").relay("def")
     for event_id in "mn":
@@ -244,13 +253,18 @@ def compacted_nights(spark, tmp_path_factory):
     broker.now_ms += 30 * MAX_DELAY_MS
     young.relay("ghi", lost="h").clean(young.output, 1)
     twins.receive(*"aab").write(*"ab").commit()
-    first = Night(spark, root, [*relays, event_times, wrong_repair])
+    first = Night(spark, root, [*relays, damaged, event_times, wrong_repair])
 
     caught_up.write(*"cde").commit().expire(caught_up.input).clean(caught_up.output).relay("f")
     young.clean(young.output, 2, 3)
     wrong_repair.write(*"hi")
     broker.now_ms += 3 * MAX_DELAY_MS
     return first, Night(spark, root, [whole, thinned, caught_up, young, wrong_repair])
+
+
+def test_a_damaged_output_proves_no_loss(compacted_nights):
+    assert not compacted_nights[0].findings["damaged"]
+    assert compacted_nights[0].list_obstacles("damaged") == {"not_copied"}
 
 
 def test_the_timestamps_of_a_compacted_output_prove_no_loss(compacted_nights):
