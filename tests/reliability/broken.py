@@ -99,8 +99,8 @@ OF_DETECTORS = {
     ),
     "id_hygiene": Break(
         "detect/id_hygiene.py",
-        'if any(steps.cause == "expiry" for',
-        'if all(steps.cause == "expiry" for',
+        "AND `offset` > expiry_offset",
+        "AND `offset` = expiry_offset",
         _planted("idle_expired"),
     ),
     "lso_pinned": Break(
@@ -117,9 +117,9 @@ OF_DETECTORS = {
     ),
     "marker_audit": Break(
         "detect/marker_audit.py",
-        "if label == WRONG_OUTCOME.name and _get_transaction(txn) in right_elsewhere:",
-        "if False:",
-        "detect/test_marker_audit.py",
+        "and txn.reason_code != Reason.SKIPPED:",
+        "and txn.reason_code == Reason.SKIPPED:",
+        _planted("torn"),
     ),
     "mixed_epochs": Break(
         "detect/mixed_epochs.py",
@@ -141,8 +141,8 @@ OF_DETECTORS = {
     ),
     "replica_divergence": Break(
         "detect/replica_divergence.py",
-        "if label not in _ADVICE:",
-        "if label in _ADVICE:",
+        "_classify(facts, _select_differences(facts, pairs))",
+        "_classify(facts, [])",
         _planted("same_offset_other_bytes"),
     ),
     "sequence_gap": Break(
@@ -153,8 +153,8 @@ OF_DETECTORS = {
     ),
     "served_offset": Break(
         "detect/served_offset.py",
-        "if correction.use is not Use.NONE:",
-        "if correction.use is Use.NONE:",
+        "if differences := find_differences(facts):",
+        "if differences := find_differences(facts)[1:]:",
         "fetch/test_served_offsets.py",
     ),
     "slow_transaction": Break(
@@ -166,7 +166,7 @@ OF_DETECTORS = {
     "spark_checkpoint": Break(
         "applications/by_position/spark_checkpoint.py",
         "by_status[JobStatus.BEYOND_END] + by_status[JobStatus.RECREATED]",
-        "by_status[JobStatus.BEYOND_END]",
+        "by_status[JobStatus.RECREATED]",
         "applications/by_position/test_spark_jobs.py",
     ),
     "streams_state": Break(
@@ -177,15 +177,15 @@ OF_DETECTORS = {
     ),
     "version_inferred": Break(
         "detect/version_inferred.py",
-        "        if proof is not None:\n            version",
-        "        if False:\n            version",
-        "detect/test_version_inferred.py",
+        "yield _describe_transactions(of_copy, of_clusters.get(copy))",
+        "pass",
+        _planted("transaction_version"),
     ),
     "visibility": Break(
         "detect/visibility.py",
         "(facts) if remnant.is_proven]",
         "(facts) if not remnant.is_proven]",
-        _planted("aborted_exposed"),
+        "detect/test_compacted_records.py",
     ),
     "write_outside_transaction": Break(
         "detect/write_outside_transaction.py",
@@ -204,7 +204,7 @@ OF_EXCUSES = {
     "removed": Break(
         "applications/by_id/account/accounting.py",
         "return self.missing_count - self.allowance.excused_count",
-        "return 0 if self.allowance.excused_count else self.missing_count",
+        "return self.missing_count",
         "applications/by_id/pipelines/test_accounting.py",
     ),
     "older_than_its_topic": Break(

@@ -33,4 +33,6 @@ def test_a_broken_rule_turns_the_suite_red(name):
     guard = f"tests/{BREAKS[name].guard}"
     options = ["-p", "tests.reliability.broken", "-m", "not full", "-x", "--tb=line", "-rf"]
     red = run_module("pytest", *options, guard, AUDIT_BREAK=name, COLUMNS="400")
-    assert re.search(r"(?m)^FAILED .* - (assert|AssertionError|KeyError)", red.stdout), red.stdout
+    assert re.search(
+        r"(?m)^FAILED .* - (assert|AssertionError|ValueError: not enough)", red.stdout
+    ), red.stdout
