@@ -7,9 +7,14 @@ import re
 
 import pytest
 
+from pipeline.detect import duplicate_batch
+from pipeline.gold import findings
 from pipeline.gold.registry.detectors import DETECTORS
 from tests.e2e.processes import run_module
 from tests.reliability.broken import BREAKS, OF_DETECTORS
+from tests.support import harness
+from tests.support.recordings import recording
+from tests.support.score import find_mismatches, read_expectation
 
 
 def test_each_detector_has_a_broken_rule():
@@ -36,3 +41,17 @@ def test_a_broken_rule_turns_the_suite_red(name):
     assert re.search(
         r"(?m)^FAILED .* - (assert|AssertionError|ValueError: not enough)", red.stdout
     ), red.stdout
+
+
+@pytest.mark.spark
+@pytest.mark.slow
+def test_a_silent_detector_turns_the_audit_of_a_recording_red(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    others = [
+        detector for detector in findings.DETECTORS if detector is not duplicate_batch.DETECTOR
+    ]
+    monkeypatch.setattr(findings, "DETECTORS", others)
+    folder = recording("08a")
+    problems = find_mismatches(harness.find(folder / "logs"), read_expectation(folder))
+    assert any("duplicate_batch" in problem for problem in problems), problems

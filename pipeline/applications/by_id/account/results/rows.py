@@ -314,6 +314,16 @@ def _count_all_arrived(judgement: PipelineJudgement, log: Log, missed_before: in
     return arrived + max((earlier.arrived_count or 0) - max(counted_twice, 0), 0)
 
 
+def _find_followed_start(zones: TableZones, earlier: Delivery | None) -> int:
+    """Each run takes over the missing ranges of the one before, also across offsets that neither has seen."""
+    starts = [zones.decided.start]
+    if zones.seen:
+        starts.append(zones.seen.start)
+    if earlier and earlier.followed_start_offset is not None:
+        starts.append(earlier.followed_start_offset)
+    return min(starts)
+
+
 def _add_table_state(
     judgement: PipelineJudgement, row: Delivery, log: Log, gap_count: int
 ) -> Delivery:
@@ -331,13 +341,8 @@ def _add_table_state(
     lost_truncate = earlier.truncate_offset if earlier and row.lost_count else None
     # The causes of release 1.4 are decided again only by a run without a doubt.
     has_old_causes = earlier and judgement.doubt and has_outdated_causes(earlier)
-    followed_starts = (
-        zones.decided.start,
-        zones.seen.start if zones.seen else None,
-        earlier.followed_start_offset if earlier else None,
-    )
     return row._replace(
-        followed_start_offset=min(offset for offset in followed_starts if offset is not None),
+        followed_start_offset=_find_followed_start(zones, earlier),
         truncate_offset=truncate_offsets.get(log.key, lost_truncate),
         unchecked_count=unchecked,
         table_versions=versions,
