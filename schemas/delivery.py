@@ -473,6 +473,18 @@ DELIVERY = Table(
             "`silver.delivery_range`. Unlike `decided_start_offset`, it reaches back over unseen offsets.",
             True,
         ),
+        Column(
+            "changed_count",
+            "long",
+            "The records that have arrived with another value in a field of `same`. Null without that setting.",
+            True,
+        ),
+        Column(
+            "confirmed_fields",
+            "array<string>",
+            "The fields of `same` in which a run has seen an equal value on both sides.",
+            True,
+        ),
     ),
     ("group_id", "output", "topic", "partition"),
     since=(1, 3),
@@ -496,8 +508,9 @@ DELIVERY_RANGE = Table(
         Column(
             "effect",
             "string",
-            "lost, removed, repeated, aborted or unexpected. A gap in a table that cannot be decided is unchecked. "
-            "If only the number of records is known, maybe_lost, maybe_repeated and maybe_aborted list all candidates.",
+            "lost, removed, repeated, changed, aborted or unexpected. A gap in a table that cannot be decided is "
+            "unchecked. If only the number of records is known, maybe_lost, maybe_repeated and maybe_aborted list all "
+            "candidates.",
         ),
         Column("first_offset", "long", "The first offset of the range."),
         Column("last_offset", "long", "Its last offset."),
@@ -526,8 +539,12 @@ DELIVERY_RANGE = Table(
             "For missing rows, how often the runs had seen the topic created again before it had these records.",
             True,
         ),
+        Column("field", "string", "For changed records, the field of `same` that differs.", True),
     ),
-    ("group_id", "output", "topic", "partition", "effect", "topic_generation", "first_offset"),
+    (
+        *("group_id", "output", "topic", "partition"),
+        *("effect", "topic_generation", "field", "first_offset"),
+    ),
     since=(1, 3),
     history=OneRun.INDEPENDENT,
     why_key_unchecked=COSTLY_KEY,

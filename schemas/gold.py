@@ -54,6 +54,7 @@ class Effect(StrEnum):
     REPEATED = "repeated"
     ABORTED = "aborted"
     UNEXPECTED = "unexpected"
+    CHANGED = "changed"
     BLOCKED = "blocked"
     AT_RISK = "at_risk"
     UNCERTAIN = "uncertain"
@@ -400,7 +401,8 @@ METRIC = Table(
     "brokers. `epochs_burnt` counts the producer epochs that transactions used up in a day. For "
     "`group_rebalances` and `group_lag`, `application` is the consumer group. The lag is the sum over the "
     "group's partitions at the end of the copy. It is missing unless all of these partitions were copied. "
-    "`pipeline_arrived`, `pipeline_pending`, `pipeline_lost`, `pipeline_removed` and `pipeline_repeated` are the "
+    "`pipeline_arrived`, `pipeline_pending`, `pipeline_lost`, `pipeline_removed`, `pipeline_repeated` and, with "
+    "`same`, `pipeline_changed` are the "
     "totals of `silver.delivery` for a group or checkpoint, in the hour of the copy. They are missing unless it was "
     "fully checked.",
     (

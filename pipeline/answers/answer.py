@@ -27,6 +27,7 @@ class Word(StrEnum):
     REFUSED = "REFUSED"
     LOST = "LOST"
     REPEATED = "REPEATED"
+    CHANGED = "CHANGED"
     UNSENT = "UNSENT"
     PENDING = "PENDING"
     ARRIVED = "ARRIVED"

@@ -199,13 +199,13 @@ def _is_not_over(time_ms: int) -> Column:
 
 def compute_pipeline_metrics(deliveries: DataFrame, copy: int) -> DataFrame:
     """A pipeline that was not fully checked gets no counts, because 0 lost would look like a clean result."""
-    outcomes = ("arrived", "pending", "lost", "removed", "repeated")
+    outcomes = ("arrived", "pending", "lost", "removed", "repeated", "changed")
     totals = deliveries.groupBy("group_id", "copied_ms").agg(
         F.count("obstacle").alias("obstacle_count"),
         *(F.sum(f"{name}_count").cast("double").alias(name) for name in outcomes),
     )
     pairs = ", ".join(f"'pipeline_{name}', {name}" for name in outcomes)
-    return totals.where("obstacle_count = 0").selectExpr(
+    metrics = totals.where("obstacle_count = 0").selectExpr(
         f"{copy:d} AS copy",
         "group_id AS application",
         f"stack({len(outcomes)}, {pairs}) AS (name, value)",
@@ -214,6 +214,7 @@ def compute_pipeline_metrics(deliveries: DataFrame, copy: int) -> DataFrame:
         f"copied_ms - copied_ms % {HOUR_MS} AS bucket_start_ms",
         f"{HOUR_MS}L AS bucket_ms",
     )
+    return metrics.where("name != 'pipeline_changed' OR value IS NOT NULL")
 
 
 def compute_metrics(

@@ -131,6 +131,8 @@ class Delivery(NamedTuple):
     after_source_count: int | None = None
     has_other_writers: bool | None = None
     followed_start_offset: int | None = None
+    changed_count: int | None = None
+    confirmed_fields: Sequence[str] | None = None
 
     @property
     def has_losses(self) -> bool:
@@ -140,7 +142,7 @@ class Delivery(NamedTuple):
     @property
     def has_faults(self) -> bool:
         surplus = self.repeated_count or self.unexpected_count or self.aborted_count
-        return bool(self.lost_count or self.removed_count or surplus)
+        return bool(self.lost_count or self.removed_count or self.changed_count or surplus)
 
     @property
     def has_awaited(self) -> bool:

@@ -17,7 +17,9 @@ from pipeline.report.words import COMMAND
 WIDTH = 80
 COLOURS = {
     **dict.fromkeys(("passed", "committed", "clear", "arrived", "resolved"), "green"),
-    **dict.fromkeys(("failed", "critical", "blocked", "lost", "repeated", "proven", "bad"), "red"),
+    **dict.fromkeys(
+        ("failed", "critical", "blocked", "lost", "repeated", "changed", "proven", "bad"), "red"
+    ),
     **dict.fromkeys(("unknown", "major", "aborted", "open", "timeouts", "warning"), "yellow"),
     **dict.fromkeys(
         (

@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from itertools import chain
 from typing import Annotated, Any, Literal, NamedTuple, Self
 
 from pydantic import (
@@ -40,7 +41,9 @@ from schemas.codes import INTERNAL_TOPICS
 
 _MAX_OUTPUTS = 1_000_000
 """With this limit, no product with a number of records overflows."""
-_NOT_COMPARED = {"max_delay", "max_pause", "delivery", "deletes"}
+_MAX_FIELDS = 32
+"""Each field of `same` adds to the plan of the comparison."""
+_NOT_COMPARED = {"max_delay", "max_pause", "delivery", "deletes", "same"}
 """The settings that can change without a new start of a pipeline's nights."""
 _OF_ONE_SOURCE = {"table", "query", "file", "before"}
 """The same for the settings of `sent`. A producer may write a new file each day."""
@@ -51,7 +54,7 @@ _COMPARISON = re.compile(r"[0-9a-f]{16}(?P<promise>[a-z_]*)(?:(?: \+|; )[0-9a-f]
 """What is stored of the pipelines of one application: hashes, and the suffix of `format_declaration`."""
 _OF_PRODUCER = {
     *("producer", "sent", "outputs", "by", "max_delay", "max_pause", "delivery", "tombstones"),
-    *("deduplicates", "starts", "outputs_per_input"),
+    *("deduplicates", "starts", "outputs_per_input", "same"),
 }
 """The settings that a producer can have. Stored settings always have the last one."""
 PLACEHOLDERS = {
@@ -242,6 +245,15 @@ EventIds = Annotated[
 ]
 
 
+def _check_fields(fields: tuple[EventId, ...]) -> tuple[EventId, ...]:
+    """Gives each part its own entry."""
+    parts = (zip(own.input.split(","), own.output.split(","), strict=True) for own in fields)
+    single = tuple(dict.fromkeys(map(EventId._make, chain.from_iterable(parts))))
+    if len(single) > _MAX_FIELDS:
+        raise ValueError(f"name at most {_MAX_FIELDS} fields, or the object that holds them")
+    return single
+
+
 class CountedApplication(NamedTuple):
     """A declaration that is checked by the counts of its transactions."""
 
@@ -266,6 +278,8 @@ class DeclaredApplication(WithoutBlanks):
         by: what identifies an event, as in the record rules. If the two sides differ, write
             `{input: value.id, output: key}`. In a table, `value.id` stands for the column `id`, unless `output` names
             another column.
+        same: the [fields that must be equal](pipelines.md#fields-that-must-be-equal) on both sides. Each is written
+            like `by`.
         max_delay: how long an output may follow the commit of its input.
         max_pause: how long records may wait while the application makes no progress. By default, this is `max_delay`.
         delivery: with `at_least_once`, repeated records are only a note.
@@ -292,6 +306,7 @@ class DeclaredApplication(WithoutBlanks):
     ] = default_to(())
     outputs_per_input: Annotated[OutputsPerInput, BeforeValidator(_read_limits)] = _ONE_TO_ONE
     by: EventIds | None = default_to(None)
+    same: Annotated[tuple[EventIds, ...], AS_LIST, AfterValidator(_check_fields)] = default_to(())
     max_delay: Milliseconds = default_to(600_000, ge=0, le=MAX_SPAN_MS)
     max_pause: Annotated[Milliseconds, Field(ge=0, le=MAX_SPAN_MS)] | None = default_to(None)
     delivery: Annotated[Literal["exactly_once", "at_least_once"], ANY_CASE] = default_to(
@@ -375,7 +390,19 @@ class DeclaredApplication(WithoutBlanks):
             self._check_required()
             self._check_design()
             self._check_comparison()
+        if self.same:
+            self._check_same()
         return self
+
+    def _check_same(self) -> None:
+        if self.upserts:
+            raise ValueError("same cannot be used with upserts")
+        if not self.by:
+            raise ValueError(
+                "same needs by. For a table, name its id with by instead of its partition and offset"
+            )
+        if self.sent and self.sent.format:
+            raise ValueError("with this format the whole value is compared, so leave out same")
 
     def _check_required(self) -> None:
         if self.group is None and self.checkpoint is None:
@@ -458,6 +485,22 @@ class DeclaredApplication(WithoutBlanks):
     def name(self) -> str:
         """The `group_id` of its findings and rows."""
         return self.checkpoint.name if self.checkpoint else self.group or self.producer or ""
+
+    @property
+    def title(self) -> str:
+        """Its kind and its name, as a sentence begins."""
+        kind = "Group" if self.group else "Producer" if self.producer else "Spark job"
+        return f"{kind} {self.name}"
+
+    @property
+    def field_names(self) -> list[str]:
+        """How findings and tables name the fields of `same`."""
+        names = []
+        for given, delivered in self.same:
+            record, column = (delivered, given) if self.producer else (given, delivered)
+            has_one_name = column in (record, record.partition(".")[2])
+            names.append(record if has_one_name else f"{given} ({delivered} in the output)")
+        return names
 
     @property
     def tables(self) -> tuple[TableOutput, ...]:

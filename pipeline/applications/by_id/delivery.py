@@ -14,6 +14,8 @@ and topic. Missing records that differ in severity or certainty get separate one
   the place of the one that had records which have left Kafka, the finding is unproven, and the verdict is unknown.
 * `repeated`: A record has more outputs than declared. With `delivery: at_least_once`, this is only a note. If such a
   repeat gets an output of its own from the next pipeline, that pipeline has repeated the record too.
+* `changed`: A record has arrived, but with another value in
+  [a field of `same`](../reference/pipelines.md#fields-that-must-be-equal). Each field has its own finding.
 * `aborted`: A record of an aborted transaction is in the output.
 * `unexpected`: An output belongs to no input record.
 * `stalled`: Readable records have waited for longer than `max_pause`, and the position in their partition has not
@@ -47,6 +49,7 @@ from typing import NamedTuple
 
 from pipeline.applications.by_id.causes.missing_records import DELETABLE
 from pipeline.applications.by_id.report import pipeline_findings, replaced_tables, send_findings
+from pipeline.applications.by_id.report.changed_fields import find_changes
 from pipeline.applications.by_id.report.delivery_rows import STALLED_NAME, list_ranges, list_rows
 from pipeline.applications.by_id.report.pipeline_findings import OLDER_ROWS
 from pipeline.applications.by_id.report.record_times import add_record_times
@@ -110,6 +113,15 @@ REPEATED = FindingClass(
     rests_on=(Premise.PARTITION_NAME,),
     has_record_times=True,
 )
+CHANGED = FindingClass(
+    CODE,
+    "changed",
+    (MAJOR,),
+    PROVEN,
+    "Records have arrived with another value in a field.",
+    rests_on=(Premise.PARTITION_NAME,),
+    has_record_times=True,
+)
 ABORTED = FindingClass(
     CODE,
     "aborted",
@@ -139,7 +151,7 @@ STALLED = FindingClass(
     lifecycle=ClassLifecycle(lifetime=Lifetime.RUN),
     gate=ClassGate(prevents_pass=DoubtRule.LONG_PAUSE),
 )
-CLASSES = (LOST, REMOVED, REPEATED, ABORTED, UNEXPECTED, STALLED)
+CLASSES = (LOST, REMOVED, REPEATED, CHANGED, ABORTED, UNEXPECTED, STALLED)
 OLDER_ROWS_LIMIT = (
     "whether a table declared with `by` or `upserts` still has all rows whose input has left Kafka"
 )
@@ -271,7 +283,7 @@ def _has_matched_outputs(facts: Facts, rows: Sequence[Delivery], finding: Findin
 
 
 def _drop_origin(finding: Finding) -> tuple[str, ...]:
-    """A finding with ranges has its output, the parts of its `Variant`, and then its origin."""
+    """A finding with ranges has its output, its field or the parts of its `Variant`, and then its origin."""
     if OLDER_ROWS in finding.instance_names[1:] or replaced_tables.is_about_one(finding):
         return finding.instance_names
     return finding.instance_names[:-1] or finding.instance_names
@@ -281,11 +293,14 @@ def _find_faults(facts: Facts) -> Iterator[Finding]:
     ranges = group_rows(list_ranges(facts), attrgetter("group_id", "output"))
     for entry in facts.config.pipelines:
         rows = list_rows(facts, entry)
+        changed = [row for row in ranges[entry.key] if row.effect == Effect.CHANGED]
+        others = [row for row in ranges[entry.key] if row.effect != Effect.CHANGED]
+        yield from find_changes(entry, changed)
         if entry.producer:
-            spans = [row.to_affected_range() for row in ranges[entry.key]]
+            spans = [row.to_affected_range() for row in others]
             yield from send_findings.find_surplus(entry, rows[0], spans)
         else:
-            yield from pipeline_findings.find_faults(facts, entry, rows, ranges[entry.key])
+            yield from pipeline_findings.find_faults(facts, entry, rows, others)
             yield from replaced_tables.find_replacement(entry, rows[0])
 
 
@@ -302,6 +317,8 @@ def find_entry(config: Config, finding: Finding) -> DeclaredApplication | None:
 def _format_declaration(config: Config, finding: Finding) -> str | None:
     """Settings without any application may just be those of another audit, so they withdraw no declaration."""
     if entry := find_entry(config, finding):
+        if finding.is_of(CHANGED) and set(entry.field_names).isdisjoint(finding.instance_names[1:]):
+            return ""
         if finding.is_of(REPEATED):
             return entry.format_declaration(entry.delivery)
         if finding.is_of(REMOVED) and DELETABLE in finding.instance_names[1:]:
@@ -333,7 +350,7 @@ def _is_producer_repaired(facts: Facts, entry: DeclaredApplication, finding: Fin
 
 
 def _is_pipeline_repaired(facts: Facts, entry: DeclaredApplication, finding: Finding) -> bool:
-    """A late output repairs a loss. Surplus rows can be deleted from a table, but not from a topic."""
+    """A late output repairs a loss. Surplus or changed rows can be mended in a table, but not in a topic."""
     rows = list_rows(facts, entry)
     if any(row.obstacle for row in rows) or replaced_tables.is_about_one(finding):
         return False

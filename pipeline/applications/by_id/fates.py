@@ -5,6 +5,7 @@
 | `RecordFault`    | What is wrong with a record.                 | Runs of offsets | `judgement.py`               |
 | `FaultCandidate` | That a record may be the one with a fault.   | Runs of offsets | `judgement.py`               |
 | `ComparisonSign` | How far the comparison can be trusted.       | Mostly sums     | `judgement.py`               |
+| `FieldFate`      | What a field of `same` shows, if no change.  | Sums            | `field_proofs.py`            |
 | `InputFate`      | How an input record counts.                  | Mostly sums     | `results/input_counts.py`    |
 | `OutputFate`     | How an output record counts.                 | Sums            | `results/output_counts.py`   |
 | `Recount`        | How the counts of several runs add up.       | Sums            | `results/rows.py`            |
@@ -28,6 +29,8 @@ class RecordFault(StrEnum):
     """Aborted input that was delivered."""
     UNEXPECTED = "unexpected"
     """Due output that no input explains."""
+    CHANGED = "changed"
+    """By id: input whose output has another value in a field of `same`. Each field has its own rows."""
 
 
 class FaultCandidate(StrEnum):
@@ -74,6 +77,17 @@ class ComparisonSign(StrEnum):
 
 HOLE_SIGNS = ComparisonSign.DECIDED_HOLE, ComparisonSign.SEEN_HOLE, ComparisonSign.UNSEEN_HOLE
 """In the order of their offsets."""
+
+
+class FieldFate(StrEnum):
+    """By id: the state of one field of `same` in a record that has arrived. See `match/fields.py`."""
+
+    EQUAL = "equal_field"
+    """It has a value, which is the same on both sides. The sieve has dropped most of these."""
+    AMBIGUOUS = "ambiguous_field"
+    """Several records with its id have different values, so nothing says which belong together."""
+    UNREADABLE = "unreadable_field"
+    """A record with its id cannot be decoded."""
 
 
 class InputFate(StrEnum):
@@ -137,5 +151,5 @@ class Recount(StrEnum):
     """By offset: offsets below the end of `LogWindow.due` that have their rows, but whose records have left the log."""
 
 
-Fate = RecordFault | FaultCandidate | ComparisonSign | InputFate | OutputFate | Recount
+Fate = RecordFault | FaultCandidate | ComparisonSign | FieldFate | InputFate | OutputFate | Recount
 """No two have the same value, because they share a column."""

@@ -30,6 +30,7 @@ class LogWindow(NamedTuple):
         uncut_from: The output of an earlier input record may have been removed.
         needs_first_output: That also holds for a later record, unless one before it was delivered.
         watched: The input of which the result names each record that has its output.
+        fields: This side's parts of `same`.
     """
 
     replica_id: int
@@ -46,6 +47,7 @@ class LogWindow(NamedTuple):
     uncut_from: int = 0
     needs_first_output: bool = False
     watched: range = range(0)
+    fields: tuple[str, ...] = ()
 
     @property
     def key(self) -> Partition:
@@ -76,7 +78,7 @@ class Request(NamedTuple):
 
     Attributes:
         bounds: The least and the most outputs for one input record. None: no limit.
-        row_hashes: `hash_high`, `hash_low`, `hash_written` and `remark` of a table's rows.
+        row_hashes: `hash_high`, `hash_low`, `hash_written`, `remark` and `field_hashes` of a table's rows.
         offset_blocks: The offsets that a table holds.
         needs: The `topic`, `partition`, `offset` and `need` of the readable input, unless all of it needs an output.
             If offsets are compared, a record that it leaves out is unchecked.
@@ -121,12 +123,12 @@ RESPELLED = "respelled"
 
 RESULT = (
     "request int, fate string, is_output boolean, topic string, partition int, first_offset bigint, "
-    "last_offset bigint, record_count bigint, is_exact boolean, remark string"
+    "last_offset bigint, record_count bigint, is_exact boolean, remark string, field int"
 )
 """A row for each run of consecutive offsets with a `RecordFault` or a `FaultCandidate`, and one for each partition
 and other fate (`fates.py`).
 
 `request` is the position in the list of requests. Rows of a table that is compared by id have no topic or offsets.
 `is_exact` is false if other records with the same id may be the affected ones. `remark` says why the first undecoded
-record has no id, or is `RESENT`, `MAYBE_DELETED` or `RESPELLED`.
+record has no id, or is `RESENT`, `MAYBE_DELETED` or `RESPELLED`. `field` is the position of a field in `same`.
 """

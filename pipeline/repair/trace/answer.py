@@ -18,6 +18,7 @@ from schemas.gold import Effect
 _ORDER = (
     Word.LOST,
     Word.REPEATED,
+    Word.CHANGED,
     Word.REMOVED,
     Word.WARNING,
     Word.UNKNOWN,

@@ -24,6 +24,7 @@ from schemas.gold import Effect
 _FAULTS = {
     Effect.LOST: (Word.LOST, "lost it on the way to"),
     Effect.REPEATED: (Word.REPEATED, "repeated it in"),
+    Effect.CHANGED: (Word.CHANGED, "delivered it with another value to"),
     Effect.REMOVED: (Word.REMOVED, "delivered it, and it was later removed from"),
     Effect.ABORTED: (Word.WARNING, "delivered an aborted record of it to"),
     Effect.UNEXPECTED: (Word.WARNING, "had no input for its record in"),
@@ -184,6 +185,8 @@ def _describe_fault(
         f"{passage.entry.name} {'has' if is_certain else 'may have'} {deed} {passage.entry.output_name}. Finding "
         f"{finding.finding_id[:12]} covers {record}. {passage.describe_output()}"
     )
+    if span.effect is Effect.CHANGED:
+        text += f" {finding.title.rstrip('.')}."
     is_missing = span.effect in (Effect.LOST, Effect.REMOVED)
     has_arrived = is_missing and passage.has_enough and not passage.entry.upserts
     has_no_surplus = (
@@ -192,7 +195,7 @@ def _describe_fault(
         and not passage.has_surplus
     )
     if has_arrived or has_no_surplus:
-        return Fact(Word.WARNING, f"{text} {_AUDIT_AGAIN}", "changed", finding.finding_id)
+        return Fact(Word.WARNING, f"{text} {_AUDIT_AGAIN}", "changed_since", finding.finding_id)
     return Fact(word if is_certain else Word.UNKNOWN, text, span.effect, finding.finding_id)
 
 

@@ -102,6 +102,8 @@ def _cite_surplus(
             yield _cite(
                 Word.REPEATED, f"Producer {entry.name} has repeated it, at {places}.", finding
             )
+        elif Effect.CHANGED in effects:
+            yield _cite(Word.CHANGED, f"Its record at {places} differs from its row.", finding)
         elif Effect.ABORTED in effects:
             yield _cite(Word.WARNING, _describe_failed(entry, places), finding)
 

@@ -27,7 +27,7 @@ from schemas.delivery import DELIVERY, InputCount, OutputCount
 from schemas.gold import CURRENT, PROOF
 
 _MAIN_OUTCOMES = ("arrived", "pending", "lost", "repeated")
-OUTCOMES = (*_MAIN_OUTCOMES, "removed", "unexpected", "aborted", "dropped", "unchecked")
+OUTCOMES = (*_MAIN_OUTCOMES, "changed", "removed", "unexpected", "aborted", "dropped", "unchecked")
 _POSSIBLY = {effect.value: name_effect(effect, is_proven=False) for effect in MISSING_EFFECTS}
 _WORDS = [word for name in OUTCOMES for word in (name, _POSSIBLY.get(name)) if word]
 _DUE_OUTCOMES = ("arrived", "lost", "removed", "dropped")
@@ -174,7 +174,7 @@ class Delivery(NamedTuple):
             text += " A repeated record counts once here, but its finding counts each extra copy."
         if "removed" in self._list_outcomes():
             text += " Removed records had arrived, but their rows are gone."
-        text += self._explain_unproven()
+        text += self._explain_changed() + self._explain_unproven()
         if "dropped" in self._list_outcomes():
             text += " Dropped records have no output, and the declaration allows that."
         if "unchecked" in self._list_outcomes():
@@ -197,7 +197,7 @@ class Delivery(NamedTuple):
         )
         if self.latest.counts.get("repeated"):
             text += " A repeated send counts once here, but its finding counts each extra copy."
-        text += self._explain_unproven()
+        text += self._explain_changed() + self._explain_unproven()
         if self.latest.unacknowledged[0]:
             text += (
                 " Sending a readable one again would repeat it, even if it was not acknowledged."
@@ -205,6 +205,11 @@ class Delivery(NamedTuple):
         if "unchecked" in self._list_outcomes():
             text += " Unchecked sends may have been removed by retention or compaction, or could not be compared."
         return text
+
+    def _explain_changed(self) -> str:
+        if "changed" not in self._list_outcomes():
+            return ""
+        return " Changed records also count as arrived, but differ in a field of the setting same."
 
     def _explain_unproven(self) -> str:
         words = [word for word in _POSSIBLY.values() if word in self._list_outcomes()]
@@ -303,7 +308,8 @@ def describe_uncounted(total: DeliveryCount, findings: Iterable[Finding]) -> str
     for finding in findings:
         if finding.code == "delivery" and finding.status in CURRENT:
             # A finding of this run counts the surplus copies of a repeated record, and the total counts the record.
-            is_comparable = finding.label != "repeated" or finding.proven_by
+            # Each changed field of a record has a finding too.
+            is_comparable = finding.label not in ("repeated", "changed") or finding.proven_by
             word = finding.label
             if finding.certainty != PROVEN:
                 word = _POSSIBLY.get(word, word)

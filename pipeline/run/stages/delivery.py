@@ -405,7 +405,11 @@ class _Stage:
             ranges.merge_ranges(unite(self._ranges)),
             DELIVERY_RANGE,
         )
-        return ranges.count_faults(run.read(DELIVERY_RANGE))
+        stored = run.read(DELIVERY_RANGE)
+        counts = ranges.count_faults(stored)
+        if any(key.effect == RecordFault.CHANGED for key in counts):
+            counts |= ranges.count_changed(stored)
+        return counts
 
     @contextmanager
     def _note_obstacle(self, entry: DeclaredApplication) -> Iterator[None]:

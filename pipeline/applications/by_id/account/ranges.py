@@ -7,11 +7,14 @@ from typing import NamedTuple
 from pyspark.sql import DataFrame, Window
 from pyspark.sql import functions as F
 
+from pipeline.applications.by_id.fates import RecordFault
 from pipeline.applications.by_id.request import MAYBE_DELETED, RESENT, RESPELLED
 from pipeline.model.keys import Partition
 from pipeline.storage.tables.kept_rows import keep_records
 from pipeline.storage.tables.spark_reader import make_local_frame
 from schemas.delivery import MissingCause
+
+NO_FIELD = -1
 
 
 class Total(NamedTuple):
@@ -21,6 +24,7 @@ class Total(NamedTuple):
         is_resent: They are repeated only if the delivered copy was not an aborted record with the same id.
         is_deletable: They are lost only if no tombstone outside the copy has deleted their rows.
         is_respelled: They are lost only if the outputs with nearly the same ids are not theirs.
+        field: The position of a field in `same`, or `NO_FIELD`.
     """
 
     request: int
@@ -32,6 +36,7 @@ class Total(NamedTuple):
     is_resent: bool
     is_deletable: bool
     is_respelled: bool
+    field: int
     first_offset: int
     last_offset: int
     record_count: int
@@ -43,12 +48,13 @@ class Total(NamedTuple):
 
 
 class ProvenPart(NamedTuple):
-    """The offsets of a `Total` that are reported. `cause` counts only for lost records."""
+    """The offsets of a `Total` that are reported. Only lost ones have a `cause`, and changed ones a field."""
 
     total: Total
     offsets: range
     is_exact: bool
     cause: MissingCause = MissingCause.NEVER_ARRIVED
+    field_name: str | None = None
 
     @property
     def is_empty(self) -> bool:
@@ -58,7 +64,10 @@ class ProvenPart(NamedTuple):
 
 
 class CarriedPart(NamedTuple):
-    """An earlier run's ranges are kept below `stop`, unless they end before the log starts."""
+    """An earlier run's ranges are kept below `stop`, unless they end before the log starts.
+
+    Changed records are kept only if their field is still among `field_names`.
+    """
 
     group_id: str
     output: str
@@ -67,6 +76,7 @@ class CarriedPart(NamedTuple):
     effect: str
     log_start: int
     stop: int
+    field_names: Sequence[str] = ()
 
 
 class FaultKey(NamedTuple):
@@ -89,19 +99,23 @@ _KIND = [
     "is_resent",
     "is_deletable",
     "is_respelled",
+    "field",
 ]
 """The columns that identify a `Total`."""
 _get_kind = attrgetter(*_KIND)
 _PLACE = list(FaultKey._fields)
-_REASON = ["cause", "operations", "topic_generation"]
+_REASON = ["cause", "operations", "topic_generation", "field"]
 COLUMNS = [*_PLACE, *_REASON, "is_exact", "first_offset", "last_offset"]
 """What `merge_ranges` takes."""
 _PROVEN = (
     "request int, fate string, is_output boolean, topic string, partition int, is_exact boolean, is_resent boolean, "
-    "is_deletable boolean, is_respelled boolean, start bigint, stop bigint, is_proven_exact boolean, cause string, "
-    "group_id string, output string"
+    "is_deletable boolean, is_respelled boolean, field int, start bigint, stop bigint, is_proven_exact boolean, "
+    "cause string, field_name string, group_id string, output string"
 )
-_CARRIED = "group_id string, output string, topic string, partition int, effect string, log_start bigint, stop bigint"
+_CARRIED = (
+    "group_id string, output string, topic string, partition int, effect string, log_start bigint, stop bigint, "
+    "field_names array<string>"
+)
 
 
 def keep_result(result: DataFrame) -> DataFrame:
@@ -111,6 +125,7 @@ def keep_result(result: DataFrame) -> DataFrame:
         "is_resent": remark.eqNullSafe(RESENT),
         "is_deletable": remark.eqNullSafe(MAYBE_DELETED),
         "is_respelled": remark.eqNullSafe(RESPELLED),
+        "field": F.coalesce("field", F.lit(NO_FIELD)),
     }
     return keep_records(result.withColumns(flags))
 
@@ -130,6 +145,7 @@ def select_proven(result: DataFrame, parts: Sequence[tuple[str, str, ProvenPart]
             part.offsets.stop,
             part.is_exact,
             part.cause.value,
+            part.field_name,
             name,
             output,
         )
@@ -142,6 +158,7 @@ def select_proven(result: DataFrame, parts: Sequence[tuple[str, str, ProvenPart]
         "cause": F.expr("if(fate = 'lost', cause, NULL)"),
         "operations": F.expr("string(NULL)"),
         "topic_generation": F.expr("int(NULL)"),
+        "field": F.col("field_name"),
     }
     return _clip(proven.withColumns(columns))
 
@@ -151,7 +168,8 @@ def select_carried(ranges: DataFrame, parts: Sequence[CarriedPart]) -> DataFrame
     carried = ranges.where("cause IS NULL OR effect = 'repeated'").join(
         F.broadcast(make_local_frame(ranges.sparkSession, parts, _CARRIED)), _PLACE
     )
-    return _clip(carried.where("last_offset >= log_start").withColumn("start", F.lit(0)))
+    is_kept = "last_offset >= log_start AND (field IS NULL OR array_contains(field_names, field))"
+    return _clip(carried.where(is_kept).withColumn("start", F.lit(0)))
 
 
 def _clip(ranges: DataFrame) -> DataFrame:
@@ -188,7 +206,13 @@ def count_missing_from(ranges: DataFrame, starts: Sequence[CarriedPart]) -> dict
     return count_faults(ranges.join(bounds, _PLACE).withColumn("record_count", count))
 
 
+def count_changed(ranges: DataFrame) -> dict[FaultKey, int]:
+    """Counts a record once, however many of its fields differ."""
+    changed = ranges.where(F.col("effect") == RecordFault.CHANGED.value)
+    return count_faults(merge_ranges(changed.withColumn("field", F.expr("string(NULL)"))))
+
+
 def count_faults(ranges: DataFrame) -> dict[FaultKey, int]:
-    """Returns the numbers of records."""
+    """Returns the numbers of records. A changed one counts once for each field."""
     counts = ranges.groupBy(_PLACE).agg(F.sum("record_count").alias("record_count"))
     return {FaultKey(*place): count for *place, count in counts.collect()}

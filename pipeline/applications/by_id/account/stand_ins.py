@@ -75,6 +75,7 @@ def label(
         "cause": F.lit(cause and cause.value).cast("string"),
         "operations": F.expr("string(NULL)"),
         "topic_generation": F.expr("int(NULL)"),
+        "field": F.expr("string(NULL)"),
         "is_exact": F.lit(is_exact),
     }
     return spans.withColumns(columns).select(ranges.COLUMNS)

@@ -14,11 +14,13 @@ from pipeline.applications.by_id.fates import (
     ComparisonSign,
     Fate,
     FaultCandidate,
+    FieldFate,
     InputFate,
     OutputFate,
     RecordFault,
     Recount,
 )
+from pipeline.applications.by_id.match.fields import format_field_state
 from pipeline.applications.by_id.match.matching import (
     ALL_ALIKE,
     TABLE,
@@ -221,7 +223,8 @@ def _compare_ids(
         tables=tables,
         select=partial(_select_input, requests),
     )
-    return [_classify_events(events), _count_offsets_to_read(run, readings)]
+    field_count = max(len(reading.window.fields) for reading in readings)
+    return [_classify_events(events, field_count), _count_offsets_to_read(run, readings)]
 
 
 def _select_input(requests: Mapping[int, Request], events: DataFrame) -> DataFrame:
@@ -305,7 +308,25 @@ def _list_fates(conditions: Mapping[Fate, str]) -> str:
     return f"array({fates})"
 
 
-def _classify_events(events: DataFrame) -> DataFrame:
+def _list_field_states(field_count: int) -> str:
+    """The first input of an id stands for it. The output of a pending one may still be corrected."""
+    states = (
+        format_field_state(
+            number,
+            # This window also has the inputs that were set aside.
+            over="(PARTITION BY hash_high, hash_low, rule)",
+            is_given=f"NOT is_target AND (NOT is_aborted OR zone = {Zone.PENDING})",
+            is_delivered="is_target",
+            may_lack_given="compacted_inputs > 0",
+        )
+        for number in range(field_count)
+    )
+    is_first = f"{_IS_INPUT} AND number = 1 AND aside IS NULL AND remark IS NULL"
+    is_decided = f"zone != {Zone.PENDING} OR state = '{FieldFate.EQUAL}'"
+    return f"transform(array({', '.join(states)}), state -> IF({is_first} AND ({is_decided}), state, NULL))"
+
+
+def _classify_events(events: DataFrame, field_count: int) -> DataFrame:
     fates = f"""CASE WHEN hash_high IS NULL AND remark = '{OFFSETS}' THEN array(coalesce(hole_sign, remark))
                      WHEN hash_high IS NULL
                         THEN array(remark, IF(remark = '{RecordFault.UNEXPECTED}', '{OutputFate.UNMATCHED}', NULL))
@@ -329,7 +350,8 @@ def _classify_events(events: DataFrame) -> DataFrame:
             "*",
             "earlier_outputs + due_outputs - IF(earlier_outputs > allowed, earlier_outputs, allowed) AS surplus",
         )
-        .selectExpr("*", f"explode({fates}) AS fate")
+        .selectExpr("*", f"{_list_field_states(field_count)} AS field_states")
+        .selectExpr("*", f"posexplode(concat(field_states, {fates})) AS (fate_number, fate)")
         .filter("fate IS NOT NULL")
         .selectExpr(
             "rule AS request",
@@ -339,6 +361,7 @@ def _classify_events(events: DataFrame) -> DataFrame:
             f"IF(hash_high IS NULL, IF(remark = '{OFFSETS}', -weight, weight), 1) AS record_count",
             f"{_IS_EXACT} AS is_exact",
             f"{_REMARK} AS remark",
+            f"IF(fate_number < {field_count:d}, fate_number, NULL) AS field",
             *(f"{condition} AS {name}" for name, condition in _FLAGS.items()),
         )
     )
@@ -372,7 +395,8 @@ def _form_runs(ranges: DataFrame) -> DataFrame:
             THEN '{InputFate.MAYBE_REMOVED}'
         ELSE fate END"""
     # Within a run, the offsets grow by as much as the sum of the lengths.
-    lengths = f"sum(last_offset - first_offset + 1) OVER ({of_log}, fate, is_exact, remark ORDER BY first_offset)"
+    of_fault = f"{of_log}, fate, field, is_exact, remark"
+    lengths = f"sum(last_offset - first_offset + 1) OVER ({of_fault} ORDER BY first_offset)"
     run_key = F.expr(f"struct(last_offset - {lengths}, is_exact, remark)")
     figures = (
         "min(first_offset) AS first_offset",
@@ -384,7 +408,7 @@ def _form_runs(ranges: DataFrame) -> DataFrame:
     return (
         ranges.withColumn("fate", F.expr(fate))
         .withColumn("run", F.when(F.col("fate").isin(*map(str, _IN_RUNS)), run_key))
-        .groupBy(*log, "fate", "run")
+        .groupBy(*log, "fate", "field", "run")
         .agg(*map(F.expr, figures))
         .filter("record_count > 0")
         .replace(OFFSETS, ComparisonSign.UNDECODED.value, ["fate"])

@@ -13,6 +13,7 @@ from pyspark.sql import DataFrame
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.applications.by_id.fates import RecordFault
+from pipeline.applications.by_id.match.fields import select_telling_ids
 from pipeline.applications.by_id.read.parcels import Batches, take_batches, unpack_parcels
 from pipeline.applications.by_id.read.payloads.spellings import adopt_ids, find_mixed
 from pipeline.applications.by_id.read.topics.events import BALANCED, EVENT, SOURCE, TARGET, Zone
@@ -51,6 +52,8 @@ def drop_balanced(events: Batches, keeps_first: bool = False) -> Batches:
     weights[ids[rows["remark"].is_valid().to_numpy()]] = 0
     weights[find_mixed(ids, rows["hash_low"].fill_null(0).to_numpy())] = 0
     is_kept = weights != BALANCED
+    readings = rows["reading"].to_numpy()
+    is_kept[select_telling_ids(ids, ~is_kept, readings, rows["field_hashes"])] = True
     if keeps_first:
         is_balanced = ~is_kept[ids]
         is_input = is_balanced & (rows["weight"].to_numpy() == SOURCE)

@@ -284,6 +284,8 @@ def _keep_only_losses(row: Delivery) -> Delivery:
         arrived_count=0,
         repeated_count=0,
         aborted_count=0,
+        changed_count=0,
+        confirmed_fields=None,
         decided_start_ms=None,
         decided_end_ms=None,
         undecided_output_count=None,

@@ -32,6 +32,7 @@ class FaultRange(NamedTuple):
     operations: str
     topic_generation: int
     has_stand_ins: bool
+    field: str = ""
 
     @property
     def variant(self) -> Variant:
@@ -59,11 +60,11 @@ _RANGES = Query(
         max(last_offset) AS last_offset, sum(record_count) AS record_count,
         count(*) = 1 AND bool_and(is_exact) AS is_exact, coalesce(cause, '{MissingCause.NEVER_ARRIVED}') AS cause,
         coalesce(max_by(operations, first_offset), '') AS operations, coalesce(topic_generation, 0) AS topic_generation,
-        NOT bool_and(is_exact) AS has_stand_ins
+        NOT bool_and(is_exact) AS has_stand_ins, coalesce(field, '') AS field
     FROM (SELECT *, least(:most + 1, row_number() OVER (
-            PARTITION BY group_id, output, effect, topic, cause ORDER BY partition, first_offset)) AS number
+            PARTITION BY group_id, output, effect, topic, cause, field ORDER BY partition, first_offset)) AS number
         FROM {{delivery_range}} WHERE effect != 'unchecked')
-    GROUP BY group_id, output, effect, topic, partition, cause, topic_generation, number""",
+    GROUP BY group_id, output, effect, topic, partition, cause, topic_generation, field, number""",
     needs=("delivery_range",),
 )
 

@@ -192,10 +192,6 @@ def _is_former(span: FaultRange, rows: Sequence[Delivery]) -> bool:
     )
 
 
-def _name_owner(entry: DeclaredApplication) -> str:
-    return f"Group {entry.name}" if entry.group else f"Spark job {entry.name}"
-
-
 def _name_identity(entry: DeclaredApplication) -> str:
     if entry.by:
         return entry.by.input
@@ -227,7 +223,7 @@ def _describe(
         label=effect.value,
         severity=INFO if is_allowed else MAJOR,
         title=title.format(
-            owner=_name_owner(entry),
+            owner=entry.title,
             records=format_bound(format_count(count, "record"), is_lower_bound),
             topic=topic,
             output=topic if topic in entry.output_topics else entry.output_name,
@@ -339,7 +335,7 @@ def _describe_older_rows(entry: DeclaredApplication, row: Delivery) -> Finding:
         label=Effect.REMOVED.value,
         severity=MAJOR,
         title=f"{entry.output_name} no longer has {format_count(count, 'row')} whose input has left Kafka",
-        explanation=f"{_name_owner(entry)} writes this table. An older version had rows for these "
+        explanation=f"{entry.title} writes this table. An older version had rows for these "
         f"{'keys' if entry.upserts else 'ids'}. The last of them were removed by {row.older_rows_operations}.",
         advice=advise_on_older_rows(),
         assumes=[*Assumption.NO_UNSEEN_TOMBSTONE.unless(bool(row.is_older_removal_proven))],
@@ -360,7 +356,7 @@ def _describe_stall(
     )
     return Finding(
         label=STALLED_NAME,
-        title=f"{_name_owner(entry)} makes no progress in {format_count(len(rows), 'partition')} of {oldest.topic}",
+        title=f"{entry.title} makes no progress in {format_count(len(rows), 'partition')} of {oldest.topic}",
         explanation=f"It {where} in {oldest.topic}-{oldest.partition}, where readable records have waited since "
         f"{format_utc(since_ms)}. That is {format_span(oldest.copied_ms - since_ms)} before the copy, and max_pause is "
         f"{format_span(entry.pause_limit_ms)}.",

@@ -132,7 +132,7 @@ class Night:
     `findings` has one of each class, and prefers a current one.
     """
 
-    def __init__(self, spark, root, pipelines, run_id=None, **settings):
+    def __init__(self, spark, root, pipelines, run_id=None, cluster_id="simulated", **settings):
         broker = pipelines[0].broker
         broker.now_ms += 2_000
         self.copied_ms, name = broker.now_ms, f"night-{broker.now_ms}"
@@ -143,7 +143,7 @@ class Night:
             root / "output",
             run_id=run_id,
             incremental=True,
-            cluster_id="simulated",
+            cluster_id=cluster_id,
             copy_started_ms=self.copied_ms,
             applications=[pipeline.declare(spark, root) for pipeline in pipelines],
             **settings,

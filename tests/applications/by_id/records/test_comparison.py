@@ -193,10 +193,12 @@ def write_logs(folder):
 
 
 def hash_rows(spark, ids):
-    rows = [(*halves, None) for halves in hash_columns([list(ids)], "id", HASH_KEY).values.tolist()]
-    return make_local_frame(
-        spark, rows, "hash_high bigint, hash_low bigint, hash_written bigint, remark string"
-    )
+    rows = [
+        (*halves, None, None)
+        for halves in hash_columns([list(ids)], "id", HASH_KEY).values.tolist()
+    ]
+    ddl = "hash_high bigint, hash_low bigint, hash_written bigint, remark string, field_hashes array<bigint>"
+    return make_local_frame(spark, rows, ddl)
 
 
 def make_request(run, number, *, started_by=0, unread=0, ids=None, offsets=None, **options):

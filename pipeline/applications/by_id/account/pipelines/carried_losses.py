@@ -54,6 +54,7 @@ def carry_losses(
             F.lit(RecordFault.LOST.value).alias("effect"),
             F.expr("string(NULL) AS operations"),
             F.expr("int(NULL) AS topic_generation"),
+            F.expr("string(NULL) AS field"),
             "lost_note.*",
             *RANGE,
         ),

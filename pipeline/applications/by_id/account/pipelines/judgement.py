@@ -3,9 +3,11 @@
 Tests: `tests/applications/by_id/pipelines`.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 
+from pipeline.applications.by_id.account.field_proofs import FieldProofs, judge_fields
 from pipeline.applications.by_id.account.ranges import CarriedPart, ProvenPart, Total
 from pipeline.applications.by_id.fates import (
     CANDIDATES,
@@ -13,6 +15,7 @@ from pipeline.applications.by_id.fates import (
     ComparisonSign,
     Fate,
     FaultCandidate,
+    FieldFate,
     InputFate,
     RecordFault,
     Recount,
@@ -221,10 +224,7 @@ class PipelineJudgement:
             return False
         if self.has_shared_ids:
             return True
-        if any(
-            self._totals[fate]
-            for fate in (RecordFault.LOST, RecordFault.REPEATED, RecordFault.ABORTED)
-        ):
+        if any(self._totals[fate] for fate in RecordFault if fate is not RecordFault.UNEXPECTED):
             return True
         if self.windows.tables:
             arrived = sum(row.arrived_count or 0 for row in self._earlier.inputs.values())
@@ -282,6 +282,7 @@ class PipelineJudgement:
         )
         if (self.count(InputFate.AMBIGUOUS) or may_hide_loss) and self.has_shared_ids:
             self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
+        self.doubt = self.doubt or self.fields.doubt
         for fate in RecordFault:
             if fate not in self._unproven:
                 self.proven += [part for part in self._list_parts(fate) if not part.is_empty]
@@ -291,10 +292,34 @@ class PipelineJudgement:
                 totals = self._totals[candidates]
                 self.proven += [ProvenPart(total, _ALL, is_exact=False) for total in totals]
 
+    @cached_property
+    def fields(self) -> FieldProofs:
+        counts: Counter[tuple[str, int]] = Counter()
+        for fate in (RecordFault.CHANGED, *FieldFate):
+            for total in self._totals[fate]:
+                counts[fate, total.field] += total.record_count
+        return judge_fields(
+            self._entry,
+            counts,
+            self._earlier.all_inputs.values(),
+            has_arrivals=self.count_arrived() > 0,
+            has_shared_ids=self.has_shared_ids,
+        )
+
+    def count_ambiguous_fields(self, key: Partition) -> int:
+        """Counts the ids of which a field of `same` could not be compared."""
+        totals = self.list_totals(FieldFate.AMBIGUOUS, key)
+        return max((total.record_count for total in totals), default=0)
+
     def _list_parts(self, fate: RecordFault) -> Iterator[ProvenPart]:
         """Yields each total of a fault that can be reported, with the offsets in which it is proven."""
         reads_aborted = self._reads_aborted
         for total in self._totals[fate]:
+            if fate is RecordFault.CHANGED:
+                if total.field in self.fields.proven:
+                    name = self._entry.field_names[total.field]
+                    yield ProvenPart(total, _ALL, is_exact=True, field_name=name)
+                continue
             if fate is RecordFault.ABORTED:
                 if reads_aborted:
                     unshared = _ALL[self.windows.get_shared_end(total.key) :]
@@ -340,6 +365,8 @@ class PipelineJudgement:
                 stop = max(starts.get(key, _ALL.stop), self.find_first_delivered(key))
                 if self.doubt or not self.windows.tables:
                     stop = _ALL.stop  # Nothing takes a record out of a topic again.
+                elif fate is RecordFault.CHANGED and self.count_ambiguous_fields(key):
+                    stop = _ALL.stop  # A further record with its id corrects no row.
                 elif fate is RecordFault.REPEATED and log and self.windows.offsets:
                     continue
                 elif log and self._may_hide_surplus(log):
@@ -350,6 +377,7 @@ class PipelineJudgement:
                     effect=fate.value,
                     log_start=self._find_carried_start(fate, log),
                     stop=stop,
+                    field_names=self._entry.field_names,
                 )
             yield from self._list_carried_candidates(key)
 

@@ -15,7 +15,9 @@ from pipeline.applications.by_id.account.tables.older_rows import OlderRows
 from pipeline.applications.by_id.account.tables.table_zones import TableZones, divide_log
 from pipeline.applications.by_id.fates import (
     ComparisonSign,
+    Fate,
     FaultCandidate,
+    FieldFate,
     InputFate,
     RecordFault,
     Recount,
@@ -104,6 +106,13 @@ def list_rows(
         tally = counter.count(judgement, log, window)
         row = _add_input_counts(windows, row, log, tally)
         row = _add_excused(judgement, _add_awaited(judgement, row, log, awaited), log)
+        if entry.same:
+            row = row._replace(
+                changed_count=count(log, RecordFault.CHANGED),
+                confirmed_fields=judgement.fields.confirmed,
+                unchecked_count=(row.unchecked_count or 0)
+                + judgement.count_ambiguous_fields(log.key),
+            )
         if wait := waits.get(log.replica_id):
             row = add_wait(windows, row, log, wait)
         if doubt := judgement.doubt or _find_doubt(windows, row, log):
@@ -181,7 +190,7 @@ def _account_for_pending(judgement: PipelineJudgement, rows: list[Delivery]) -> 
 def _add_checked_since(judgement: PipelineJudgement, rows: Sequence[Delivery]) -> list[Delivery]:
     """The time is known only if all unchecked records lie before the first one of which both sides are whole."""
     windows = judgement.windows
-    scattered = [InputFate.AMBIGUOUS, InputFate.WITHOUT_ID]
+    scattered: list[Fate] = [InputFate.AMBIGUOUS, InputFate.WITHOUT_ID, FieldFate.AMBIGUOUS]
     if windows.entry.reads_input:
         scattered.append(InputFate.UNCHECKED)
     if any(map(judgement.count, scattered)) or any(row.obstacle for row in rows):

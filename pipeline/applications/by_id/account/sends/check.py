@@ -6,6 +6,7 @@
     excused_sends.py                                those that retention or the cleaner may have removed
     stopped_source.py                               a source that has stopped
     surplus.py                                      repeated sends, and failed ones that are readable
+    changed_sends.py                                records that differ from their rows in a field of `same`
     nights.py, awaited_sends.py                     what earlier runs have decided, and left open
 
 Tests: `tests/applications/by_id/sends`.
@@ -20,16 +21,18 @@ from pyspark.sql import functions as F
 
 from pipeline.applications.by_id.account import ranges
 from pipeline.applications.by_id.account.accounting import doubt_undecided
+from pipeline.applications.by_id.account.field_proofs import judge_fields
 from pipeline.applications.by_id.account.pipelines.aborted_outputs import MAX_TRANSACTIONS
 from pipeline.applications.by_id.account.pipelines.judgement import are_ids_shared
 from pipeline.applications.by_id.account.results.rows import describe_pipeline
-from pipeline.applications.by_id.account.sends import missing_sends, nights, surplus
+from pipeline.applications.by_id.account.sends import changed_sends, missing_sends, nights, surplus
 from pipeline.applications.by_id.account.sends.awaited_sends import follow_awaited
 from pipeline.applications.by_id.account.sends.excused_sends import excuse_removed
 from pipeline.applications.by_id.account.sends.judgement import judge_missing
 from pipeline.applications.by_id.account.sends.moments import SendMoments, find_moments
 from pipeline.applications.by_id.account.sends.states import DOUBTS, SendState
 from pipeline.applications.by_id.account.sends.stopped_source import check_source
+from pipeline.applications.by_id.fates import FieldFate
 from pipeline.applications.by_id.match.sends.matching import SendMatch
 from pipeline.applications.by_id.match.sends.topic_records import read_topic_records
 from pipeline.applications.by_id.read.declared_logs import (
@@ -103,6 +106,8 @@ class SendCheck:
         self.source = open_sends(run.spark, entry)
         self._states: dict[SendState, _StateTotal] = {}
         self._excused_count = 0
+        self._ambiguous_count = 0
+        self._field_doubt: tuple[DeliveryObstacle, str] | None = None
 
     @property
     def is_large(self) -> bool:
@@ -129,8 +134,9 @@ class SendCheck:
         has_earlier_rows = self._earlier.may_have_losses or (earlier and earlier.has_awaited)
         if match.count("missing") or match.may_lack_copies or has_earlier_rows:
             row, missing = self._follow_missing(match, row, moments)
-        row, surplus_ranges = self._find_surplus(match, row)
         row = self._add_counts(match, row)
+        row, changed = self._find_changed(match, row) if self.entry.same else (row, [])
+        row, surplus_ranges = self._find_surplus(match, row, changed)
         row = row._replace(**check_source(match, self._logs, earlier)._asdict())
         if doubt := next(self._list_doubts(match, row, moments), None):
             row = row._replace(obstacle=doubt[0], obstacle_text=doubt[1])
@@ -168,6 +174,7 @@ class SendCheck:
     def _find_checked_since(self, row: Delivery) -> int | None:
         last_ms = self._find_last_excused_ms()
         is_only_excuse = row.input_unchecked_count == self._count(*_EXCUSED)
+        is_only_excuse &= not self._ambiguous_count
         return last_ms + 1 if last_ms and is_only_excuse else None
 
     def _count_undecided_records(self, match: SendMatch, moments: SendMoments) -> int | None:
@@ -246,9 +253,32 @@ class SendCheck:
         ]
         return found[:MAX_TRANSACTIONS]
 
-    def _find_surplus(self, match: SendMatch, row: Delivery) -> tuple[Delivery, DataFrame | None]:
+    def _find_changed(self, match: SendMatch, row: Delivery) -> tuple[Delivery, list[DataFrame]]:
+        states = changed_sends.compare_fields(match)
+        proofs = judge_fields(
+            self.entry,
+            states.counts,
+            self._earlier.all_inputs.values(),
+            has_arrivals=bool(row.arrived_count),
+            has_shared_ids=bool(row.has_shared_ids),
+        )
+        self._field_doubt = proofs.doubt
+        self._ambiguous_count = max(
+            (count for (state, _), count in states.counts.items() if state == FieldFate.AMBIGUOUS),
+            default=0,
+        )
+        row = row._replace(
+            changed_count=0,
+            confirmed_fields=proofs.confirmed,
+            unchecked_count=(row.unchecked_count or 0) + self._ambiguous_count,
+        )
+        return row, changed_sends.select_changed(match, states, proofs.proven)
+
+    def _find_surplus(
+        self, match: SendMatch, row: Delivery, changed: list[DataFrame]
+    ) -> tuple[Delivery, DataFrame | None]:
         """Nothing takes a record out of a topic again, so earlier ranges stay even if the source lacks their rows."""
-        parts = []
+        parts = list(changed)
         further_copies = 0
         if match.count("repeated") and not row.has_shared_ids:
             repeats, further_copies = surplus.find_repeats(match)
@@ -256,7 +286,7 @@ class SendCheck:
         if match.count("failed_but_readable"):
             parts.append(surplus.select_failed(match))
         earlier = self._earlier_row
-        if earlier and (earlier.repeated_count or earlier.aborted_count):
+        if earlier and (earlier.repeated_count or earlier.aborted_count or earlier.changed_count):
             allowed = [Effect.REPEATED] if self.entry.delivery == "at_least_once" else []
             carried = [
                 ranges.CarriedPart(
@@ -265,10 +295,11 @@ class SendCheck:
                     effect.value,
                     log_start=log.start if effect in allowed else 0,
                     stop=ALWAYS,
+                    field_names=self.entry.field_names,
                 )
                 for log in match.records.logs
                 if log.key in self._earlier.outputs
-                for effect in (Effect.REPEATED, Effect.ABORTED)
+                for effect in (Effect.REPEATED, Effect.ABORTED, Effect.CHANGED)
             ]
             stored = self._earlier.read(self._run, self.entry, DELIVERY_RANGE)
             parts.append(ranges.select_carried(stored, carried))
@@ -283,6 +314,8 @@ class SendCheck:
             repeated_count=counts[Effect.REPEATED] - further_copies,
             aborted_count=counts[Effect.ABORTED],
         )
+        if counts[Effect.CHANGED]:
+            row = row._replace(changed_count=sum(ranges.count_changed(merged).values()))
         return row, merged.select(ranges.COLUMNS)
 
     def _add_counts(self, match: SendMatch, row: Delivery) -> Delivery:
@@ -345,6 +378,8 @@ class SendCheck:
                 yield obstacle, f"{sends} not found in {output}, but {reason}"
         is_new = not nights.has_ever_matched(self._earlier)
         yield from _list_source_doubts(match, is_new=is_new)
+        if self._field_doubt:
+            yield self._field_doubt
         # The finding about a source that has stopped says the same, and can be accepted.
         has_decided = not is_new or row.has_faults or row.after_source_count
         # A send that has arrived before it was due says nothing about the others of its time.

@@ -21,17 +21,15 @@ def find_repeats(match: SendMatch) -> tuple[DataFrame, int]:
     If a send was acknowledged once, a record before all acknowledged offsets of its partition is not one of its copies.
     It is older than the source, as after an earlier run of a producer that counts from 0 again.
     """
-    first_told = match.sends.groupBy("topic", "partition").agg(F.min("offset").alias("first_told"))
     is_told_once = "acknowledged_rows = 1 AND unknown_rows + failed_rows = 0 AND placed_rows = 1"
     number = F.row_number().over(Window.partitionBy(ID).orderBy("log", "offset"))
     repeats = keep_rows(
-        _select_copies(match, IS_REPEATED)
-        .join(F.broadcast(first_told), ["topic", "partition"], "left")
+        add_first_told(match, _select_copies(match, IS_REPEATED))
         .where(f"NOT ({is_told_once}) OR offset >= first_told")
         .withColumn("number", number)
         .where("number > 1")
     )
-    return _to_ranges(match, repeats, Effect.REPEATED), repeats.where("number > 2").count()
+    return to_ranges(match, repeats, Effect.REPEATED), repeats.where("number > 2").count()
 
 
 def select_failed(match: SendMatch) -> DataFrame:
@@ -51,7 +49,13 @@ def select_failed(match: SendMatch) -> DataFrame:
         .join(own_places.hint("merge"), [*ID, "topic", "partition", "offset"], "left")
         .where(f"is_own OR ({may_be_retry}) IS NOT TRUE")
     )
-    return _to_ranges(match, copies, Effect.ABORTED)
+    return to_ranges(match, copies, Effect.ABORTED)
+
+
+def add_first_told(match: SendMatch, copies: DataFrame) -> DataFrame:
+    """Adds `first_told`, the lowest acknowledged offset of each record's partition."""
+    first_told = match.sends.groupBy("topic", "partition").agg(F.min("offset").alias("first_told"))
+    return copies.join(F.broadcast(first_told), ["topic", "partition"], "left")
 
 
 def _select_copies(match: SendMatch, condition: str) -> DataFrame:
@@ -59,7 +63,9 @@ def _select_copies(match: SendMatch, condition: str) -> DataFrame:
     return certain.join(match.ids.where(condition).hint("merge"), ID).join(match.log_names, "log")
 
 
-def _to_ranges(match: SendMatch, copies: DataFrame, effect: Effect) -> DataFrame:
+def to_ranges(
+    match: SendMatch, copies: DataFrame, effect: Effect, field_name: str | None = None
+) -> DataFrame:
     columns = {
         "group_id": F.lit(match.entry.name),
         "output": F.lit(match.entry.output_name),
@@ -67,6 +73,7 @@ def _to_ranges(match: SendMatch, copies: DataFrame, effect: Effect) -> DataFrame
         "cause": F.expr("string(NULL)"),
         "operations": F.expr("string(NULL)"),
         "topic_generation": F.expr("int(NULL)"),
+        "field": F.lit(field_name).cast("string"),
         "is_exact": F.lit(True),
         "first_offset": F.col("offset"),
         "last_offset": F.col("offset"),

@@ -509,6 +509,7 @@ class _Explanation:
             .withColumn("effect", F.expr(f"map({effects})[cause]"))
             .withColumn("group_id", F.lit(self._entry.name))
             .withColumn("output", F.lit(self._entry.output_name))
+            .withColumn("field", F.expr("string(NULL)"))
             .select(ranges.COLUMNS)
         )
 

@@ -119,6 +119,8 @@ def _count_ids(
     request = windows.make_request(is_whole=True)
     assert request.row_hashes is not None
     kept = hash_rows(after, hash_key).union(request.row_hashes)
+    # Only the present rows have the fields of `same`.
+    kept = kept.withColumn("field_hashes", F.expr("cast(NULL AS array<bigint>)"))
     removed = keep_rows(hash_rows(before, hash_key).subtract(kept))
     if removed.isEmpty():
         return 0

@@ -87,7 +87,9 @@ class PipelineWindows:
         self._declared = declared
         self.timeline = Timeline(declared, self.earlier, foreign_transactions)
         self.tables = [
-            tables.open_table(run.spark, table, entry.by, row_version=entry.version)
+            tables.open_table(
+                run.spark, table, entry.by, row_version=entry.version, same=entry.same
+            )
             for table in entry.tables
         ]
         self.offsets: tables.TableOffsets | None = None
@@ -183,9 +185,18 @@ class PipelineWindows:
             return False
         if self.tables and any(row.has_faults for row in self.earlier.inputs.values()):
             return False
+        if self.entry.same and not self._has_compared_older_fields:
+            return False
         if any(row.has_shared_ids for row in self.earlier.inputs.values()):
             return False  # The output of an older record would hide the loss of a new one.
         return all(log.start <= self.earlier.get_due_offset(log) for log in self.inputs)
+
+    @property
+    def _has_compared_older_fields(self) -> bool:
+        """Whether the earlier run's result for `same` still holds. A row can be updated at any time."""
+        rows = self.earlier.inputs.values()
+        fields = set(self.entry.field_names)
+        return not self.tables and all(fields.issubset(row.confirmed_fields or ()) for row in rows)
 
     def make_request(self, *, is_whole: bool) -> Request:
         entry = self.entry
@@ -395,6 +406,7 @@ class PipelineWindows:
             # A delivered record has to confirm what the clocks say.
             needs_first_output=uncut_from > earlier_due,
             watched=self._earlier_losses.get(log.key, range(0)) if is_whole else range(0),
+            fields=tuple(field.input for field in self.entry.same),
         )
 
     @cached_property
@@ -445,4 +457,5 @@ class PipelineWindows:
             whole_from=log.start,
             decided_below=decided_end,
             seen_below=seen_end,
+            fields=tuple(field.output for field in self.entry.same),
         )

@@ -14,6 +14,7 @@ import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 from pyspark.sql.pandas.types import from_arrow_schema
 
+from pipeline.applications.by_id.match.fields import select_telling_ids
 from pipeline.applications.by_id.match.sieve import MAX_HELD_EVENTS
 from pipeline.applications.by_id.read.parcels import Batches, take_batches, unpack_parcels
 from pipeline.applications.by_id.read.payloads.spellings import adopt_ids, find_mixed
@@ -79,6 +80,12 @@ def drop_plain_ids(events: Batches) -> Batches:
         for order in (values, pc.negate(values)):
             ranks = order.fill_null(_HIGHEST).to_numpy()[has_arrived]
             is_arrived[arrived[_find_lowest(readings, ranks)]] = False
+
+    field_hashes = pa.chunked_array(
+        [*sends["field_hashes"].chunks, *records["field_hashes"].chunks],
+        SEND.field("field_hashes").type,
+    )
+    is_arrived[select_telling_ids(ids, is_arrived, np.zeros_like(ids), field_hashes)] = False
 
     is_kept = ~(is_arrived | is_other)
     yield from sends.filter(is_kept[send_ids]).to_batches()

@@ -94,6 +94,19 @@ class Identities:
         ranks, reasons = _convert(self._read_part(part), partial(_to_rank, part))
         return Values(np.array([rank or 0 for rank in ranks], np.int64), reasons)
 
+    def read_values(self, part: str) -> Values:
+        """Returns a part of each record as it was decoded. It is None if the record lacks it."""
+        place, _, name = part.partition(".")
+        if place == "header":
+            headers = Values(self.records.list_headers(), {})
+            return _convert(headers, partial(_find_header, name.encode()))
+        if not name:
+            return Values(self._read_part(part).values, {})
+        if part not in self.fields:
+            self.parts.add(part)
+            self._decode_fields(place)
+        return self.fields[part]
+
     def _read_part(self, part: str) -> Values:
         place, _, name = part.partition(".")
         if place == "record":
@@ -103,10 +116,7 @@ class Identities:
             return _convert(headers, partial(_read_header, name.encode()))
         if not name:
             return self._read_bytes(place)
-        if part not in self.fields:
-            self.parts.add(part)
-            self._decode_fields(place)
-        return _format_values(part, self.fields[part])
+        return _format_values(part, self.read_values(part))
 
     def _spell_part(self, part: str) -> Written:
         """Call it after `_read_part`."""
@@ -244,11 +254,15 @@ def _convert(column: Values, function: Callable[[Any], object]) -> Values:
     return Values(values, reasons)
 
 
-def _read_header(name: bytes, headers: bytes) -> bytes:
+def _find_header(name: bytes, headers: bytes) -> bytes | None:
     try:
-        value = find_header(headers, name)
+        return find_header(headers, name)
     except WireError as error:
         raise Undecodable(str(error)) from None
+
+
+def _read_header(name: bytes, headers: bytes) -> bytes:
+    value = _find_header(name, headers)
     if value is None:
         raise Undecodable(f"it has no header.{name.decode()}")
     return value

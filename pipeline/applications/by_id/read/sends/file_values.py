@@ -60,9 +60,25 @@ def read_ids(cells: pa.Array) -> pa.Array:
     """A word for a missing value, or an id that a spreadsheet has rounded, would seem to be a lost send."""
     if not _is_text(cells):
         return cells
+    _refuse_rounded(cells)
+    return _drop_null_words(cells)
+
+
+def read_fields(cells: pa.Array) -> pa.Array:
+    """Takes a column of `same`, in which a word such as "none" may be a value."""
+    if not _is_text(cells):
+        return cells
+    _refuse_rounded(cells)
+    _refuse(
+        pc.match_substring_regex(cells, r"^[+-]?\d[\d.]*,\d[\d,.]*$"),
+        "a number with a comma, which may mark either its fraction or its thousands. Write numbers like 1234.5",
+    )
+    return _drop_where(cells, pc.is_in(cells, pa.array(["NULL", "\\N"])))
+
+
+def _refuse_rounded(cells: pa.Array) -> None:
     if pc.any(pc.match_substring(cells, "+")).as_py():
         _refuse(pc.match_substring_regex(cells, r"^\d([.,]\d+)?[Ee]\+\d+$"), _ROUNDED)
-    return _drop_null_words(cells)
 
 
 def restore_spaces(ids: pa.Array, cells: pa.Array) -> pa.Array:

@@ -85,6 +85,7 @@ def read_sends_file(
     number_columns: Sequence[str] = (),
     outcome_column: str | None = None,
     topic_column: str | None = None,
+    field_columns: Sequence[str] = (),
 ) -> SendsFile:
     """Reads CSV, JSON lines or Parquet, by the ending of the path. Raises `UnreadableSends`.
 
@@ -94,6 +95,7 @@ def read_sends_file(
             `value`, `topic`, `partition`, `offset`, `time` and `outcome`, whatever the other arguments say.
         number_columns: Those with partitions and offsets. A negative number becomes null.
         outcome_column: The one that says `acknowledged`, `failed` or `unknown`.
+        field_columns: Those that `same` names.
     """
     if is_verifiable_producer:
         columns, number_columns = ("value",), ("partition", "offset")
@@ -108,6 +110,9 @@ def read_sends_file(
     converters |= dict.fromkeys(number_columns, file_values.read_numbers)
     if outcome_column:
         converters[outcome_column] = file_values.read_outcomes
+    for name in field_columns:
+        if name != time_column:
+            converters.setdefault(name, file_values.read_fields)
     names = [*converters, time_column] if time_column else list(converters)
     with _name_file(path):
         file = File(*open_file_system(path))

@@ -7,6 +7,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.applications.by_id.read.parcels import Batches, unpack_parcels
+from pipeline.applications.by_id.read.payloads.field_hashes import FIELD_HASHES, hash_field_columns
 from pipeline.applications.by_id.read.payloads.identity import HASH_COLUMNS, Written, hash_columns
 from pipeline.applications.by_id.read.sends.file_values import ACKNOWLEDGED
 from pipeline.settings.applications import DeclaredApplication
@@ -23,6 +24,7 @@ SEND = pa.schema(
         "outcome": pa.string(),
         "line": pa.int64(),
         "is_of_output": pa.bool_(),
+        "field_hashes": FIELD_HASHES,
     }
 )
 """The hashes are null if a row has no id. `is_of_output` is false if it names another topic than the declared ones."""
@@ -56,6 +58,7 @@ class SendHasher(NamedTuple):
         """Maps `OpenedSends.rows` to rows of `SEND`. They keep those of `KEPT_COLUMNS` that they have."""
         for batch in batches:
             columns = self._hash_ids(batch) | self._complete(batch)
+            columns["field_hashes"] = hash_field_columns(batch, self.hash_key)
             sends = pa.record_batch([columns[name] for name in SEND.names], schema=SEND)
             for name in KEPT_COLUMNS:
                 if name in batch.schema.names:

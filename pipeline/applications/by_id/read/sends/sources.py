@@ -4,7 +4,7 @@ No message holds a value of the source, because a column that was named by mista
 """
 
 import gc
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from functools import partial
 from typing import NamedTuple
@@ -16,6 +16,7 @@ from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.applications.by_id.obstacles import NotComparable
 from pipeline.applications.by_id.read.parcels import Batches, make_parcel, pack_events, unpack_rows
+from pipeline.applications.by_id.read.payloads.field_hashes import name_field_column
 from pipeline.applications.by_id.read.sends.files import LINE, UnreadableSends, read_sends_file
 from pipeline.applications.by_id.read.sends.hashing import (
     KEPT_COLUMNS,
@@ -63,7 +64,8 @@ class OpenedSends(NamedTuple):
 
     Attributes:
         rows: `sent_ms`, `topic`, `partition`, `offset`, `outcome` and `line`, as far as the source has them. The parts
-            of the id are `id0`, `id1` and so on. The struct `row` is the user's own row.
+            of the id are `id0`, `id1` and so on, and the fields of `same` begin with `field0`. The struct `row` is the
+            user's own row.
         has_time_zone: If False, `sent_ms` reads a local time as UTC.
         is_pinned: A second read gives the same rows.
         version: That of a Delta table, which was written at `written_ms`.
@@ -87,12 +89,15 @@ def open_sends(spark: SparkSession, entry: DeclaredApplication) -> OpenedSends:
     assert entry.sent
     assert entry.by
     id_columns = entry.by.input.split(",")
+    fields = {name_field_column(at): field.input for at, field in enumerate(entry.same)}
     if entry.sent.file:
-        return _open_file(spark, entry.sent, id_columns)
-    return _open_table(spark, entry.sent, id_columns)
+        return _open_file(spark, entry.sent, id_columns, fields)
+    return _open_table(spark, entry.sent, id_columns, fields)
 
 
-def _open_file(spark: SparkSession, source: SendSource, id_columns: Sequence[str]) -> OpenedSends:
+def _open_file(
+    spark: SparkSession, source: SendSource, id_columns: Sequence[str], fields: Mapping[str, str]
+) -> OpenedSends:
     file = source.location
     if file.target is None:
         text = f"the file {file.name} is not stored in the output. Give your settings to this step with --conf"
@@ -106,12 +111,14 @@ def _open_file(spark: SparkSession, source: SendSource, id_columns: Sequence[str
             number_columns=list(filter(None, [source.partition, source.offset])),
             outcome_column=source.outcome,
             topic_column=source.topic,
+            field_columns=list(fields.values()),
         )
     except UnreadableSends as error:
         problem = error.problem_without_columns if file.is_private else error.problem
         text = sanitise(f"the file {file.name} {problem}".removesuffix("."))
         raise NotComparable(DeliveryObstacle.NO_TABLE, text) from None
     names = {
+        **fields,
         **{"sent_ms" if key == "time" else key: name for key, name in source.columns.items()},
         **{f"id{number}": name for number, name in enumerate(id_columns)},
         "line": LINE,
@@ -152,7 +159,9 @@ def _send_in_pieces(spark: SparkSession, rows: pa.Table) -> DataFrame:
     return unite(kept)
 
 
-def _open_table(spark: SparkSession, source: SendSource, id_columns: Sequence[str]) -> OpenedSends:
+def _open_table(
+    spark: SparkSession, source: SendSource, id_columns: Sequence[str], fields: Mapping[str, str]
+) -> OpenedSends:
     location = source.location
     with tables.explain_failure(location):
         table = tables.open_source(spark, location, is_query=source.query is not None)
@@ -164,6 +173,9 @@ def _open_table(spark: SparkSession, source: SendSource, id_columns: Sequence[st
         columns += [
             select(setting, name, _COLUMN_TYPES[setting]).alias(setting)
             for setting, name in source.columns.items()
+        ]
+        columns += [
+            select("same", name, tables.ANY_TYPE).alias(alias) for alias, name in fields.items()
         ]
         rows = table.rows.select(*columns, F.struct("*").alias("row"))
         has_time_zone = True

@@ -22,6 +22,10 @@ from pipeline.applications.by_id.read.column_names import (
     find_columns,
     split_names,
 )
+from pipeline.applications.by_id.read.payloads.field_hashes import (
+    hash_field_columns,
+    name_field_column,
+)
 from pipeline.applications.by_id.read.payloads.identity import HASH_COLUMNS, hash_columns
 from pipeline.applications.by_id.read.tables.offsets import measure_partitions, reduce_to_blocks
 from pipeline.applications.by_id.read.topics.changes import KeyForm
@@ -52,7 +56,7 @@ _CSV_HINT = (
 )
 _BLANKS = " \t\r\n\xa0"
 """Kafka allows none of them in the name of a topic, but a CSV file or a column of fixed width can add them."""
-_HASHES = "hash_high bigint, hash_low bigint, hash_written bigint, remark string"
+_HASHES = "hash_high bigint, hash_low bigint, hash_written bigint, remark string, field_hashes array<bigint>"
 
 
 class WrongTable(ConfigError):
@@ -78,6 +82,7 @@ ID = ColumnType(
     "a string, a number, a date or bytes, in the same form as in the record",
     rf"{TEXT.pattern}|{WHOLE.pattern}|decimal.*|double|binary|boolean|date",
 )
+ANY_TYPE = ColumnType("any value", ".*")
 _VERSION = ColumnType(
     "a whole number or a time", rf"{TEXT.pattern}|{WHOLE.pattern}|date|timestamp.*"
 )
@@ -87,7 +92,7 @@ class OpenedTable(NamedTuple):
     """A table whose columns were checked. Only a Delta table has the last three attributes.
 
     Attributes:
-        rows: The columns of `by` or the key, of the offsets, and of `row_version`, as far as they are declared.
+        rows: The columns of `by` or the key, of the offsets, of `row_version` and of `same`, if they are declared.
         sql_name: Its name in a statement.
         version: The version that `rows` reads.
         written_ms: When its newest version was written.
@@ -151,6 +156,7 @@ def open_table(
     version: int | None = None,
     *,
     row_version: EventId | None = None,
+    same: Sequence[EventId] = (),
 ) -> OpenedTable:
     """Pins a version of a Delta table, by default the newest, and checks the columns. Raises `WrongTable`."""
     table = output.location
@@ -159,12 +165,8 @@ def open_table(
         rows = source.rows
         select = partial(select_column, table, rows)
         if by:
-            # A job that parses the value often keeps it as a struct of that name.
-            pairs = zip(by.output.split(","), by.input.split(","), strict=True)
-            names = [
-                part if part.endswith(f".{name}") and _find_column(rows, part) else name
-                for name, part in pairs
-            ]
+            pairs = zip(by.input.split(","), by.output.split(","), strict=True)
+            names = [_name_column(rows, part, name) for part, name in pairs]
             columns = [select("by", name, ID).alias(f"id{at}") for at, name in enumerate(names)]
         else:
             columns = [select("key", output.key, ID).alias("key")] if output.key else []
@@ -179,6 +181,10 @@ def open_table(
                 select("version", name, _VERSION).alias(f"version{at}")
                 for at, name in enumerate(row_version.output.split(","))
             ]
+        columns += [
+            select("same", _name_column(rows, *field), ANY_TYPE).alias(name_field_column(at))
+            for at, field in enumerate(same)
+        ]
     return OpenedTable(
         output=output,
         by=by,
@@ -188,6 +194,11 @@ def open_table(
         version=source.version,
         written_ms=source.written_ms,
     )
+
+
+def _name_column(rows: DataFrame, part: str, name: str) -> str:
+    """A job that parses the value often keeps it as a struct of that name."""
+    return part if part.endswith(f".{name}") and _find_column(rows, part) else name
 
 
 def read_key_forms(spark: SparkSession, entry: DeclaredApplication) -> list[KeyForm]:
@@ -476,7 +487,10 @@ def _hash_batches(
     identity: str, hash_key: bytes, batches: Iterator[pa.RecordBatch]
 ) -> Iterator[pa.RecordBatch]:
     for batch in batches:
-        columns = [column.to_pylist() for column in batch.columns]
+        columns = [column.to_pylist() for column in batch.columns[: identity.count(",") + 1]]
         hashes, reasons = hash_columns(columns, identity, hash_key)
         remarks = pa.array(map(reasons.get, range(len(batch))), pa.string())
-        yield pa.record_batch([*hashes.T, remarks], names=[*HASH_COLUMNS, "remark"])
+        yield pa.record_batch(
+            [*hashes.T, remarks, hash_field_columns(batch, hash_key)],
+            names=[*HASH_COLUMNS, "remark", "field_hashes"],
+        )

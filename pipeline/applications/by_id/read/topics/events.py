@@ -11,6 +11,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from pipeline.applications.by_id.fates import ComparisonSign, InputFate, OutputFate, Recount
+from pipeline.applications.by_id.read.payloads.field_hashes import FIELD_HASHES, hash_fields
 from pipeline.applications.by_id.read.payloads.formats import Decode, Decoder, decode_json
 from pipeline.applications.by_id.read.payloads.identity import Identities
 from pipeline.applications.by_id.read.topics.holes import HoleFinder
@@ -40,6 +41,7 @@ EVENT = pa.schema(
         "is_transactional": pa.bool_(),
         "order_value": pa.int64(),
         "remark": pa.string(),
+        "field_hashes": FIELD_HASHES,
     }
 )
 """`remark` says why a record has no id. In a row without a hash, it names the count that `weight` holds.
@@ -241,9 +243,10 @@ def _build_gone(readings: Sequence[Reading], offset: int) -> Iterator[pa.RecordB
 
 
 def _list_identities(readings: Sequence[Reading]) -> list[str]:
-    """Returns what will be hashed of each record: its ids, and the groups within which an order is checked."""
+    """Returns what will be hashed of each record: its ids and fields, and the groups that have an order."""
     identities = [reading.window.by for reading in readings]
     for reading in readings:
+        identities += reading.window.fields
         rule = reading.rule
         if isinstance(rule, Ordered) or (isinstance(rule, SameOrder) and not reading.is_target):
             identities.append(rule.per)
@@ -312,6 +315,14 @@ def _read_order(
     return pa.nulls(count, pa.int64()), {}
 
 
+def _read_fields(
+    reading: Reading, ids: Identities, count: int, *, are_tombstones: bool
+) -> pa.Array:
+    if are_tombstones or not reading.window.fields:
+        return pa.nulls(count, FIELD_HASHES)
+    return hash_fields(list(map(ids.read_values, reading.window.fields)), ids.hash_key)
+
+
 def _build_events(
     reading: Reading, ids: Identities, places: Mapping[str, Array], counts: Counter[str]
 ) -> Iterator[pa.RecordBatch]:
@@ -371,6 +382,7 @@ def _build_events(
         ),
         "order_value": order_values,
         "remark": remarks,
+        "field_hashes": _read_fields(reading, ids, count, are_tombstones=are_tombstones),
     }
     if isinstance(rule, DeliveryRule) and rule.has_table:
         # In a table it is a row like any other.
@@ -418,6 +430,7 @@ def read_table_events(
             "hash_low": rows["hash_low"],
             "hash_written": rows["hash_written"],
             "remark": rows["remark"],
+            "field_hashes": rows["field_hashes"],
         }
         yield build_batch(EVENT, columns, len(rows))
         total = {"reading": reading.number, "remark": OutputFate.ALL, "weight": len(rows)}
