@@ -409,6 +409,12 @@ DELIVERY = Table(
         ),
         Column("decided_end_ms", "long", "That holds before this time.", True),
         Column(
+            "misdated_until_ms",
+            "long",
+            "The latest time of a send that had arrived although it was dated after the copy, in this or an earlier run.",
+            True,
+        ),
+        Column(
             "checked_since_ms",
             "long",
             "If some records are unchecked, the time from which all are checked. Null if that is not known.",

@@ -117,6 +117,7 @@ class Delivery(NamedTuple):
     is_producer: bool | None = None
     decided_start_ms: int | None = None
     decided_end_ms: int | None = None
+    misdated_until_ms: int | None = None
     checked_since_ms: int | None = None
     awaited_count: int | None = None
     first_awaited_offset: int | None = None

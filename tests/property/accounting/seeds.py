@@ -10,7 +10,7 @@ CI_SEEDS = (
     *(1407, 5012, 5602, 6008, 8618, 13615, 14413, 19212, 22209, 25217, 27013, 27206, 29216, 32014),
     *(4436, 5021, 12624, 32835, 35833),
     *(1295, 29095, 34097),
-    *(7017, 7030, 7036, 31201, 40017),
+    *(7017, 7030, 7036, 31201, 40017, 541406),
 )
 """Three clusters. Each hardship meets a fault that it can hide, or a healthy system. The last row has rare mixes."""
 _ASKED_INTERVAL = 25

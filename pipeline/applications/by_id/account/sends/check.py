@@ -125,6 +125,7 @@ class SendCheck:
             table_version=self.source.version,
             has_shared_ids=_has_shared_ids(match),
             follows_replaced_run=self._earlier.is_replaced,
+            misdated_until_ms=moments.misdated_until_ms,
             lost_count=0,
             candidate_count=0,
             awaited_count=0,

@@ -37,6 +37,8 @@ class SendMoments(NamedTuple):
         latest_ms: A later send is newer than the copy, whatever its offset.
         is_table_due: The whole source was written before `due_ms`.
         has_wrong_times: A send that is later than `latest_ms` has arrived.
+        misdated_until_ms: The latest time of such a send, in this or an earlier run. Its record can be at any removed
+            offset, although the brokers' clocks say that all of these are older.
     """
 
     before_topic_ms: int
@@ -49,6 +51,7 @@ class SendMoments(NamedTuple):
     latest_ms: int
     is_table_due: bool
     has_wrong_times: bool
+    misdated_until_ms: int | None
 
 
 def find_moments(match: SendMatch, all_logs: PipelineLogs, earlier: EarlierRun) -> SendMoments:
@@ -72,9 +75,17 @@ def find_moments(match: SendMatch, all_logs: PipelineLogs, earlier: EarlierRun) 
     )
     newest_ms = max(log.last_timestamp_ms or 0 for log in all_logs.facts.replicas)
     latest_ms = max(newest_ms, all_logs.copied_ms) + margin_ms
-    has_wrong_times = max(match.list_times("last_arrived_ms"), default=NEVER) > latest_ms
+    last_arrived_ms = max(match.list_times("last_arrived_ms"), default=NEVER)
+    has_wrong_times = last_arrived_ms > latest_ms
+    misdated_ms = [
+        row.misdated_until_ms for row in earlier.all_inputs.values() if row.misdated_until_ms
+    ]
+    if has_wrong_times:
+        misdated_ms.append(last_arrived_ms)
     removed = [
-        own._replace(until_ms=ALWAYS if has_wrong_times else own.until_ms + margin_ms)
+        own._replace(
+            until_ms=ALWAYS if has_wrong_times else max([own.until_ms + margin_ms, *misdated_ms])
+        )
         for own in accounting.list_removed(
             logs,
             match.records.holes,
@@ -103,6 +114,7 @@ def find_moments(match: SendMatch, all_logs: PipelineLogs, earlier: EarlierRun) 
         latest_ms=latest_ms,
         is_table_due=(entry.sent.before or match.source.written_ms or ALWAYS) <= moments.proven_ms,
         has_wrong_times=has_wrong_times,
+        misdated_until_ms=max(misdated_ms, default=None),
     )
 
 
