@@ -411,7 +411,7 @@ DELIVERY = Table(
         Column(
             "misdated_until_ms",
             "long",
-            "The latest time of a send that had arrived although it was dated after the copy, in this or an earlier run.",
+            "The latest time of a send that had arrived but was dated after the copy, in this or an earlier run.",
             True,
         ),
         Column(
