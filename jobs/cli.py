@@ -334,19 +334,30 @@ def _trace(
     parts: tuple[str, ...],
     finding_id: str | None,
     by: str | None,
+    fields: tuple[str, ...],
     run_id: str | None,
     conf: str | None,
     **values: Any,
 ) -> int:
     if bool(parts) == bool(finding_id):
         raise click.UsageError("trace needs either the id of an event or --finding FINDING_ID")
+    if fields and finding_id:
+        raise click.UsageError(
+            "--field says where to look for an id, so leave it out with --finding"
+        )
     config = job.load_config(_name_settings(values), conf)
 
     from jobs import trace  # It imports Spark, which --help should not wait for.
 
     spark = click.get_current_context().obj
     return trace.run(
-        config, parts, finding_id=finding_id, by=by, run_id=run_id, spark_options=spark
+        config,
+        parts,
+        finding_id=finding_id,
+        by=by,
+        fields=fields,
+        run_id=run_id,
+        spark_options=spark,
     )
 
 

@@ -216,9 +216,10 @@ COMMANDS = {
         "producers and pipelines that an audit had in its setting applications, and begins with the place where the "
         "event was lost or repeated. For an id with several parts, give one value for each. The output of an audit "
         "holds no ids, so the command reads the declared topics, tables and files again in full, and stores nothing. "
-        "Give --conf if a declaration has a query, or if the records need a schema.",
+        "Give --conf if a declaration has a query or a database, or if the records need a schema.",
         {
             "Follow an order": "trace ORD-1042",
+            "Follow all events of an order": "trace ORD-1042 --field order_id",
             "Save the ids of a finding, one in each line": "trace --finding 987ab793681c > ids.txt",
         },
         {

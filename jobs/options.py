@@ -508,6 +508,14 @@ TRACE: Options = (
         help="Print the ids of this finding's records, instead of following one id.",
     ),
     click.option(
+        "--field",
+        "fields",
+        multiple=True,
+        metavar="NAME",
+        help="Also look for ID in this column of tables and files, and in this field of records, such as order_id "
+        "or header.order-id. You can repeat this option.",
+    ),
+    click.option(
         "--by",
         metavar="PART",
         help="Where the id is in a topic for which no declaration says so, such as value.order_id.  [default: key]",

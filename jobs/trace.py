@@ -28,9 +28,11 @@ from pipeline.model.text import format_count, sanitise
 from pipeline.repair import sends
 from pipeline.repair.stored_run import find_source, keep_readable
 from pipeline.repair.trace.answer import answer_id
+from pipeline.repair.trace.fields import read_field
 from pipeline.repair.trace.finding_ids import choose_identity, read_finding_ids
 from pipeline.repair.trace.logs import EventKey, format_id
-from pipeline.repair.trace.search import DEFAULT_IDENTITY, Sources, search
+from pipeline.repair.trace.search import DEFAULT_IDENTITY, Sources
+from pipeline.repair.trace.trail import Trail, follow
 from pipeline.report import screen
 from pipeline.report.advice import format_question
 from pipeline.settings.config import Config
@@ -49,6 +51,7 @@ def run(
     *,
     finding_id: str | None,
     by: str | None,
+    fields: Sequence[str] = (),
     run_id: str | None,
     spark_options: Sequence[str] = (),
 ) -> int:
@@ -61,7 +64,7 @@ def run(
     start_spark = partial(sql.start_spark, spark_options, with_delta=sources.has_tables)
     if finding_id is not None:
         return _print_finding_ids(start_spark, sources, finding_id)
-    print_trace(start_spark, stored, sources, parts)
+    print_trace(start_spark, stored, sources, parts, fields)
     return 0
 
 
@@ -98,6 +101,7 @@ def print_trace(
     stored: show.StoredRun,
     sources: Sources,
     parts: Sequence[object],
+    fields: Sequence[str] = (),
 ) -> None:
     if not sources.declarations:
         raise UsageError(
@@ -105,9 +109,14 @@ def print_trace(
             f"Declare one as {cite_page('guides/trace.md')} shows, and audit again."
         )
     wanted = tuple(map(_encode_part, parts))
-    _check_parts(sources, wanted)
+    _check_parts(sources, wanted, has_fields=bool(fields))
+    try:
+        fields = list(map(read_field, fields))
+    except ValueError as error:
+        raise UsageError(sanitise(f"field: {error}")) from None
     with _explain_failed_task():
-        found = search(start_spark(), sources, wanted)
+        found = follow(start_spark(), sources, wanted, fields)
+    _check_fields(found, fields)
     of_delivery = [finding for finding in sources.copy.findings if finding.code == CODE]
     findings = load_ranges(stored.tables, of_delivery) if of_delivery else []
     ask = partial(format_question, output=stored.root, run_id=stored.named_id)
@@ -129,10 +138,26 @@ def _encode_part(part: object) -> bytes:
     )
 
 
-def _check_parts(sources: Sources, parts: EventKey) -> None:
+def _check_fields(trail: Trail, fields: Sequence[str]) -> None:
+    """Otherwise a misspelt field would make the id look absent."""
+    if fields and not (trail.field_rows.places or any(log.fields for log in trail.start.logs)):
+        raise UsageError(
+            sanitise(
+                f"no record of a declared topic has {' or '.join(fields)}, and no declared table or file has such a "
+                "column that can be read. Write the whole path of a field, such as value.order.id. If the records "
+                "need a schema, or a table is in a database, give your settings with --conf."
+            )
+        )
+
+
+def _check_parts(sources: Sources, parts: EventKey, *, has_fields: bool) -> None:
     """Otherwise an id that no record can have would look absent."""
     if not parts or not all(parts):
         raise UsageError("the id is empty. Give the id of an event, such as ORD-1042.")
+    if has_fields:
+        if parts[1:]:
+            raise UsageError("a field has one value. Put a value with spaces in quotes.")
+        return
     identities = sorted({by for own in sources.identities.values() for by in own})
     if identities and not any(len(by.split(",")) == len(parts) for by in identities):
         raise UsageError(

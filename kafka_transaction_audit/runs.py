@@ -381,6 +381,7 @@ class Run(AuditedLogs):
         event_id: str | int | bytes | Sequence[str | int | bytes],
         *inputs: Place,
         by: str | None = None,
+        field: str | Sequence[str] = (),
         bootstrap_servers: str | list[str] | None = None,
         command_config: Place | None = None,
         conf: Place | None = None,
@@ -390,8 +391,9 @@ class Run(AuditedLogs):
 
         Args:
             event_id: The id of an event, such as an order. For an id with several parts, pass a tuple.
-            inputs: As for `affected_records`, like the arguments after `by`.
+            inputs: As for `affected_records`, like the arguments after `field`.
             by: Where the id is in a topic for which no declaration says so. By default, it is the key.
+            field: Further columns or fields in which to look for the id, such as `order_id`.
 
         Raises:
             UsageError: The run is redacted or declares nothing, or the source is not that of the run.
@@ -403,6 +405,7 @@ class Run(AuditedLogs):
         how_to_pass = "run.trace(event_id, PATH)"
         if not inputs and not bootstrap_servers:
             inputs, bootstrap_servers = self._find_source(how_to_pass)
+        fields = [field] if isinstance(field, str) else field
         parts = event_id if isinstance(event_id, tuple | list) else [event_id]
         with self._open_source(
             inputs,
@@ -415,7 +418,7 @@ class Run(AuditedLogs):
             start = partial(self._session.start, with_delta=sources.has_tables)
             with redirect_stdout(io.StringIO()) as text, suggest_python_calls():
                 trace_job.print_trace(
-                    lambda: frame_session or start(), self._stored, sources, parts
+                    lambda: frame_session or start(), self._stored, sources, parts, fields
                 )
         return Answer(text.getvalue(), [])
 

@@ -37,6 +37,7 @@ from pipeline.run.steps.step import AuditStep, ReportProgress, ignore_progress, 
 from pipeline.run.verdict.conclusion import AuditResult
 from pipeline.settings.config import Config
 from pipeline.silver.run import ActiveRun, HiddenNames
+from pipeline.spark.databases import attach_databases
 from pipeline.spark.tuning import tune_for_size
 from pipeline.storage.tables.job_names import JobThreads
 
@@ -56,7 +57,9 @@ def run(
     Raises:
         UsageError: The input cannot be used, or the output belongs to another cluster.
     """
-    check_conditions(spark, config.applications)
+    check_conditions(spark, config)
+    if config.stage in ("detect", "audit"):
+        attach_databases(spark, config.databases)
     with open_step(spark, config, progress) as step:
         current, record = _ingest(step) if earlier is None else resume_run(step, earlier)
         if config.stage == "ingest":

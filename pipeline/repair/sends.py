@@ -38,6 +38,7 @@ from pipeline.settings.config import Config
 from pipeline.settings.sends import SendSource
 from pipeline.settings.values import quote_name
 from pipeline.silver.record_reader import make_hash_key
+from pipeline.spark.databases import attach_databases
 from pipeline.storage.tables.kept_rows import keep_rows
 from pipeline.storage.tables.run_tables import RunTables
 from pipeline.storage.tables.spark_reader import to_frame
@@ -111,6 +112,7 @@ def read_missing_rows(
         raise UsageError(
             "the output does not store the query of this producer. Pass your settings with conf."
         )
+    attach_databases(spark, config.databases)
     try:
         source = open_sends(spark, entry)
     except NotComparable as error:

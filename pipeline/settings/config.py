@@ -20,6 +20,7 @@ from pipeline.settings.applications import (
     DeclaredApplication,
     locate_conditions,
 )
+from pipeline.settings.databases import Databases
 from pipeline.settings.locations import find_refusal, unwrap_delta_path
 from pipeline.settings.patterns import fits
 from pipeline.settings.sections import Cluster, Gate, Health, Mirror, Report, Selection
@@ -56,6 +57,7 @@ _PATHS = (
     ("applications", "outputs", "table"),
     ("applications", "sent", "table"),
     ("applications", "sent", "file"),
+    ("databases", "jar"),
 )
 _NOT_IN_FINGERPRINT = {
     "inputs",
@@ -114,6 +116,7 @@ class Config(Strict):
             it from the checkpoint files of the copy.
         applications: the [applications](../guides/declared-applications.md) whose output records the audit counts and
             compares with their input.
+        databases: the [databases](../guides/lake-tables.md#postgresql) that hold tables of the applications.
         suppressions: a file that lists findings which you accept until a date. A relative path starts at the folder
             of the settings file. A file named `suppressions.yaml` may be missing, but any other file must exist.
             If your settings file lacks this key, nothing is suppressed. The default settings file of a clone names
@@ -161,6 +164,7 @@ class Config(Strict):
     cluster: Cluster = Cluster()
     mirror: Mirror = Mirror()
     applications: Applications = Field(default=(), exclude_if=lambda declared: not declared)
+    databases: Databases = Field(default=(), exclude=True)
     gate: Gate = Gate()
     suppressions: tuple[Suppression, ...] = ()
     report: Report = Report()

@@ -50,8 +50,8 @@ def find_refusal(text: str) -> str | None:
         return None
     if _CONNECTION.search(text):
         return (
-            "a JDBC address or a connection string cannot be used here. Put it into the settings of a catalog of "
-            "Spark, and name a table of that catalog, or write a query"
+            "a JDBC address or a connection string cannot be used here. Put it into the setting databases, and "
+            "name a table of that database, or write a query"
         )
     has_literal = "/" not in text and re.search(r"['=]", re.sub(r"`[^`]*`", "", text))
     if _SQL.search(text) or has_literal:

@@ -14,6 +14,7 @@ from pydantic import (
     model_validator,
 )
 
+from pipeline.settings.locations import Location, SqlCondition
 from pipeline.settings.patterns import split
 from pipeline.settings.validation import WithoutBlanks
 from pipeline.settings.values import (
@@ -112,6 +113,8 @@ class _Rule(WithoutBlanks):
     def _build_name(self, topics: str) -> str:
         """The name holds every setting that changes what is measured."""
         options = self.model_dump(exclude={"topic", "sources", "targets"}, exclude_defaults=True)
+        if "where" in options:
+            options["where"] = options["where"].removeprefix("(where ").removesuffix(")")
         words = [name if value is True else f"{name}_{value}" for name, value in options.items()]
         return ":".join([f"records.{self.kind}.{topics}", *words])
 
@@ -176,6 +179,8 @@ class Flow(_Rule):
         by: what identifies an event.
         tombstones: `ignore` if the application drops or adds tombstones on purpose.
         deduplicates: the application writes an event only once, however often it reads it.
+        where: the application drops the records for which this condition is not true. It is Spark SQL on the columns
+            of Spark's Kafka source.
     """
 
     model_config = ConfigDict(serialize_by_alias=True)
@@ -185,6 +190,7 @@ class Flow(_Rule):
     by: Identity = "key"
     tombstones: Annotated[Literal["compare", "ignore"], ANY_CASE] = default_to("compare")
     deduplicates: bool = default_to(False)
+    where: SqlCondition | None = default_to(None)
 
     @model_validator(mode="after")
     def _check_sides(self) -> Self:
@@ -439,6 +445,16 @@ class RecordRules(WithoutBlanks):
     @property
     def rules(self) -> tuple[RecordRule, ...]:
         return tuple(rule for kind, rules in self if kind != "formats" for rule in rules)
+
+    @property
+    def conditions(self) -> dict[str, Location]:
+        """Each `where`, by the place of its rule in the settings."""
+        return {
+            f"gate.records.{kind}.{number}": rule.where
+            for kind, rules in self
+            for number, rule in enumerate(rules)
+            if isinstance(rule, Flow) and rule.where
+        }
 
     @property
     def topics(self) -> list[str]:

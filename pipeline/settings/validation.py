@@ -152,7 +152,7 @@ def _suggest_setting(model: type[BaseModel], keys: tuple[int | str, ...]) -> str
         return f" (did you mean {neighbours[0]!r}?)"
     if parents[:1] == ["applications"]:  # The record rules have similar keys with other meanings.
         if typed in ("option", "options"):
-            return " (the options of a source belong in Spark's settings, such as those of its catalog)"
+            return " (the options of a source belong in the setting databases, or in the settings of Spark's catalog)"
         if ("applications", typed) in settings:
             return f" ({typed} belongs beside {parents[-1]}, not inside it)"
         if ("applications.outputs", typed) in settings and typed != "topic":

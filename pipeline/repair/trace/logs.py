@@ -1,6 +1,6 @@
 """Reads the ids of records from the logs again. A task reads each of its partitions whole, and in order."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import chain
 from typing import Any, NamedTuple
 
@@ -47,7 +47,7 @@ _ID_SCHEMA = pa.schema(
 class IdLog(NamedTuple):
     """A partition, with each way in which a declaration identifies its records, such as `value.id`.
 
-    With `has_condition`, a pipeline reads it with `where`.
+    With `has_condition`, a pipeline reads it with `where`. A search also looks in `fields`, which a record may lack.
     """
 
     topic: str
@@ -56,6 +56,7 @@ class IdLog(NamedTuple):
     identities: Sequence[str]
     decoders: Sequence[Decoder]
     has_condition: bool
+    fields: Sequence[str] = ()
 
 
 class FoundRecord(NamedTuple):
@@ -108,6 +109,7 @@ class SearchedLog(NamedTuple):
     Attributes:
         present_count: How many of the offsets below `end_offset` the log still has.
         unreadable_count: The records, except tombstones, that lack an id. `unreadable_reason` is that of the first.
+        fields: Those of `IdLog.fields` that some record has.
     """
 
     topic: str
@@ -117,6 +119,7 @@ class SearchedLog(NamedTuple):
     present_count: int
     unreadable_count: int
     unreadable_reason: str
+    fields: Collection[str] = ()
 
 
 def search_logs(
@@ -136,6 +139,7 @@ def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
     reader = LogReader(log.source, 0)
     present_count = unreadable_count = 0
     unreadable_reason = ""
+    present_fields = set()
     for piece in reader.read_pieces():
         chunk, is_new = piece
         batches = chunk.arrays
@@ -152,6 +156,10 @@ def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
             }
             unreadable_count += len(reasons)
             unreadable_reason = unreadable_reason or next(iter(reasons.values()), "")
+            for field in log.fields:
+                columns[field] = ids.read(field, wanted)
+                if len(columns[field].reasons) < len(records.batch):
+                    present_fields.add(field)
             rows = {
                 row
                 for column in columns.values()
@@ -185,6 +193,7 @@ def search_log(log: IdLog, wanted: EventKey) -> SearchedLog:
         present_count=present_count,
         unreadable_count=unreadable_count,
         unreadable_reason=unreadable_reason,
+        fields=present_fields,
     )
 
 
@@ -216,7 +225,7 @@ def _read_ids(
     decoders = {place: choose_decoder(log.decoders, log.topic, place) for place in ("key", "value")}
     indexes = np.flatnonzero(is_wanted & ~chunk.arrays.is_control).tolist()
     for records in locate_records((index, chunk.batch_bytes(index)) for index in indexes):
-        yield records, Identities(records, decoders, b"", log.identities)
+        yield records, Identities(records, decoders, b"", [*log.identities, *log.fields])
 
 
 def to_id_frame(spark: SparkSession, windows: Sequence[tuple[IdLog, range]]) -> DataFrame:

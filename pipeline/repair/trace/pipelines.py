@@ -90,16 +90,21 @@ class _Passage(NamedTuple):
 
 
 def judge_pipeline(
-    sources: Sources, sightings: Sightings, entry: DeclaredApplication, findings: Sequence[Finding]
+    sources: Sources,
+    sightings: Sightings,
+    entry: DeclaredApplication,
+    findings: Sequence[Finding],
+    *,
+    has_other_id: bool,
 ) -> Iterator[Fact]:
-    """`findings` are those that name this pipeline."""
+    """`findings` are those that name this pipeline. With `has_other_id`, it is judged under another id too."""
     topics = sources.list_inputs(entry)
     inputs = sightings.list_records(topics, entry.by and entry.by.input)
     outputs = sightings.list_records(entry.output_topics, entry.by and entry.by.output)
     rows = sightings.tables.get(entry.key)
     count = (rows and rows.row_count) if entry.tables else len(select_committed(outputs))
     passage = _Passage(entry, inputs, outputs, count, sightings.exclusions[entry.key])
-    inputs_by_other_id = [] if inputs else sightings.list_records(topics)
+    inputs_by_other_id = [] if inputs or has_other_id else sightings.list_records(topics)
     if inputs_by_other_id:
         passage = passage._replace(inputs=inputs_by_other_id, output_count=None)
 
@@ -200,7 +205,11 @@ def _describe_fault(
 
 
 def _refer_to_other_id(passage: _Passage) -> Fact:
-    record = passage.inputs[0]
+    if passage.excluded_inputs and not passage.selected_inputs:
+        places = join_some(list(map(str, passage.excluded_inputs)))
+        text = f"The declaration of {passage.entry.name} excludes {places}, which needs no output."
+        return Fact(Word.CLEAR, text, "excluded")
+    record = (passage.selected_inputs or passage.inputs)[0]
     identity = passage.entry.by.input if passage.entry.by else ""
     text = f"{passage.entry.name} identifies {record} by its {identity}"
     if other := record.ids.get(identity):

@@ -161,7 +161,9 @@ class Sightings(NamedTuple):
         ]
 
 
-def search(spark: SparkSession, sources: Sources, wanted: EventKey) -> Sightings:
+def search(
+    spark: SparkSession, sources: Sources, wanted: EventKey, fields: Sequence[str] = ()
+) -> Sightings:
     """Reads all declared topics and tables in full. Raises `UsageError` if the value is not the id of one event."""
     replicas = {
         key: row for key, row in sources.copy.partitions.items() if key[0] in sources.identities
@@ -169,7 +171,9 @@ def search(spark: SparkSession, sources: Sources, wanted: EventKey) -> Sightings
     offset_counts = [
         (row["log_end_offset"] or 0) - sources.copy.find_start(row) for row in replicas.values()
     ]
-    opened = sources.open_logs(replicas, sources.identities)
+    opened = [
+        log._replace(fields=fields) for log in sources.open_logs(replicas, sources.identities)
+    ]
     with JobThreads(_SOURCES_AT_ONCE) as pool:
         sends = {
             entry.key: pool.submit(_search_sends, spark, entry, wanted)
@@ -181,7 +185,7 @@ def search(spark: SparkSession, sources: Sources, wanted: EventKey) -> Sightings
         if len(log.records) > MAX_COPIES:
             raise UsageError(
                 f"more than {MAX_COPIES:,} records of {log.topic}-{log.partition} have this id, so it does not "
-                "identify one event. Set by to a unique id."
+                f"identify one event. {'Look in another field' if fields else 'Set by to a unique id'}."
             )
     found = Sightings(wanted, logs, {}, {key: rows.result() for key, rows in sends.items()}, {})
     exclusions = {

@@ -18,6 +18,7 @@ _OF_ONE_STEP = {
     "inputs",
     "state_dirs",
     "cluster",
+    "databases",
     "mirror",
     "output",
     "stage",
@@ -95,6 +96,7 @@ def list_withheld(config: Config) -> list[str]:
         "gate.suites": config.redact and config.gate.suites,
         "suppressions": config.redact and has_topics,
         "publish": config.publish and (config.redact or has_credentials(config.publish)),
+        "gate.records": any(where.target for where in config.gate.records.conditions.values()),
         "applications": any(place.target not in (None, place.name) for place in locations),
     }
     return [name for name in is_withheld if is_withheld[name]]

@@ -201,7 +201,7 @@ symptoms:
       - text: 'If the offsets differ, ask for both. If one is ABORTED, the consumer did not filter it out:'
         command: show TOPIC-PARTITION@OFFSET
       - text: 'If the offset is the same, or if an application repeats its output, ask for the group. The answer ends
-          with a declaration that compares its output with its input:'
+          with the command that drafts a comparison of its output with its input:'
         command: show GROUP
 
   - name: gaps in offsets
@@ -476,6 +476,30 @@ symptoms:
       - &show
         text: 'List the findings, which name the offsets:'
         command: show
+
+  - name: rows that never reached the topic
+    phrases:
+      - '(debezium|cdc|source (connectors?|databases?|tables?))( \S+){0,8} ($lost|never|not (in|reach\w*))'
+      - '$lost( \S+){0,8} (debezium|cdc|source connectors?)'
+      - '(rows?|changes?|inserts?)( \S+){0,5} (never|not)( \w+)? reach\w*( the| a)? (topic|kafka)'
+    words: debezium cdc source database
+    replaces: [missing records, rows missing in a table]
+    meaning: A database has rows that its source connector has not written to the topic. Kafka's logs alone cannot
+      show that. If the topic has the records, and a table behind it lacks them, see "rows missing in a table".
+    causes:
+      - name: skipped_at_restart
+        text: The connector resumed behind changes that it had not sent, for example within rows that share one
+          position in the log of the database.
+      - name: position_lost
+        text: The database has removed that part of its log, or the replication slot was created again.
+      - name: not_captured
+        text: A filter of the connector leaves the rows out, or they are older than the connector and it took no
+          snapshot.
+    steps:
+      - text: 'Declare the source table as what a producer has sent, as `explain docs/guides/producers.md` shows, with
+          delivery: at_least_once. The audit then names the rows that have no record. That finds missing inserts, but
+          not missed updates or deletes:'
+        command: --bootstrap-server <host:port> --conf SETTINGS
 
   - name: rows doubled in a table
     phrases:

@@ -3,14 +3,17 @@
 import fnmatch
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 
 from pipeline.applications.by_id.match.matching import count_tasks, match_events
 from pipeline.applications.by_id.read.topics.events import OFFSETS, Reading
 from pipeline.applications.by_id.read.topics.extent import TopicExtent, find_extents
 from pipeline.applications.by_id.read.topics.log_shares import read_transactions
+from pipeline.applications.by_id.record_rules.conditions import Exclusions, find_exclusions
 from pipeline.applications.by_id.record_rules.plan import (
     EXAMPLES,
     find_offences,
@@ -23,6 +26,7 @@ from pipeline.model.text import format_count
 from pipeline.settings.record_rules import (
     Comparison,
     Count,
+    Flow,
     Matches,
     Ordered,
     SameOrder,
@@ -38,7 +42,8 @@ def measure_records(run: ActiveRun) -> dict[str, Any]:
     """Returns `records` for the summary, from which a finished run can be judged again.
 
     It holds the names of the `rules`, their `settings`, the topics that their `patterns` match, the counts and gaps of
-    the `topics`, and under `comparisons` the offences of each rule by kind, with examples.
+    the `topics`, and under `comparisons` the offences of each rule by kind, with examples. `conditions` says for each
+    rule whose `where` could not be applied, why.
     """
     rules = run.config.gate.records
     extents = find_extents(run)
@@ -49,8 +54,15 @@ def measure_records(run: ActiveRun) -> dict[str, Any]:
     comparisons = [rule for rule in rules.expand(matches) if not isinstance(rule, Count)]
     offences: dict[str, Any] = {rule.name: {} for rule in comparisons}
     counts: dict[str, dict[str, int]] = defaultdict(dict)
-    if any(extent.visible for extent in extents.values()):
-        for row in _build_plan(run, extents, comparisons, matches).collect():
+    readings = _list_readings(extents, comparisons, matches)
+    exclusions = {
+        number: find_exclusions(run, rule.where, _list_inputs(readings, number))
+        for number, rule in enumerate(comparisons)
+        if isinstance(rule, Flow) and rule.where
+    }
+    if readings:
+        settled = find_settled_input(run, extents, comparisons, matches)
+        for row in _build_plan(run, readings, exclusions, settled).collect():
             offence = row.asDict(recursive=True)
             number, kind, topic = map(offence.pop, ("rule", "kind", "of_topic"))
             if number < 0:
@@ -66,6 +78,9 @@ def measure_records(run: ActiveRun) -> dict[str, Any]:
         "patterns": matches,
         "topics": {name: _summarise_topic(name, extents[name], counts[name]) for name in extents},
         "comparisons": offences,
+        "conditions": {
+            comparisons[number].name: own.doubt for number, own in exclusions.items() if own.doubt
+        },
     }
 
 
@@ -86,21 +101,33 @@ def _list_readings(
     return readings
 
 
+def _list_inputs(readings: Sequence[Reading], rule_number: int) -> list[LogWindow]:
+    return [own.window for own in readings if own.rule_number == rule_number and not own.is_target]
+
+
+def _drop_excluded(exclusions: Mapping[int, Exclusions], events: DataFrame) -> DataFrame:
+    for number, (places, _) in exclusions.items():
+        if places is not None:
+            places = places.withColumn("rule", F.lit(number))
+            events = events.join(places, ["rule", "topic", "partition", "offset"], "left_anti")
+    return events
+
+
 def _build_plan(
     run: ActiveRun,
-    extents: Mapping[str, TopicExtent],
-    rules: Sequence[Comparison],
-    matches: Matches,
+    readings: Sequence[Reading],
+    exclusions: Mapping[int, Exclusions],
+    settled: DataFrame | None,
 ) -> DataFrame:
-    readings = _list_readings(extents, rules, matches)
     transactions = read_transactions(run, readings, Span.RUN)
     task_count = count_tasks(run, readings)
+    select = partial(_drop_excluded, exclusions)
     return find_offences(
-        match_events(run, readings, transactions, task_count, make_hash_key()),
+        match_events(run, readings, transactions, task_count, make_hash_key(), select=select),
         list_transaction_starts(transactions, run.read(silver.COORDINATOR_STEP)),
-        find_settled_input(run, extents, rules, matches),
+        settled,
         task_count,
-        has_order=any(isinstance(rule, Ordered | SameOrder) for rule in rules),
+        has_order=any(isinstance(own.rule, Ordered | SameOrder) for own in readings),
     )
 
 

@@ -88,7 +88,8 @@ def describe_promise(rule: RecordRule) -> str:
         return f"{rule.by} never falls within one {rule.per}"
     if isinstance(rule, SameOrder):
         return f"the events of one {rule.per} are in the order of the input"
-    return f"each committed {noun} of the input is in the output {_describe_times(rule)}, and no other is"
+    selected = " that where selects" if rule.where else ""
+    return f"each committed {noun} of the input{selected} is in the output {_describe_times(rule)}, and no other is"
 
 
 def _name_identity(rule: Comparison) -> str:
@@ -110,6 +111,8 @@ def build_suite(rule: RecordRule, measured: Measured) -> RecordSuite:
     if isinstance(rule, Count):
         if rule.topic in measured.get("topics", ()):
             return _build_count(rule, measured["topics"][rule.topic])
+    elif doubt := measured.get("conditions", {}).get(rule.name):
+        return RecordSuite([], [doubt])
     elif rule.name in measured.get("comparisons", ()):
         return _Compared(rule, measured).build_suite()
     return RecordSuite([], [NOT_MEASURED])
@@ -357,7 +360,9 @@ class _Compared:
             return f"{self.target}: no {self.noun} occurs twice in {records}{limit}"
         if isinstance(rule, Ordered | SameOrder):
             return f"{self.target}: {describe_promise(rule)}, in {records}"
-        return f"{self.target}: each {self.noun} of {self.source} occurs {_describe_times(rule)}, and no other"
+        selected = " that where selects" if rule.where else ""
+        subject = f"each {self.noun} of {self.source}{selected}"
+        return f"{self.target}: {subject} occurs {_describe_times(rule)}, and no other"
 
 
 def _doubt_finality(topic: Measured) -> list[str]:

@@ -34,6 +34,7 @@ from pipeline.model.errors import ConfigError
 from pipeline.model.keys import Partition
 from pipeline.model.text import format_count, sanitise
 from pipeline.settings.applications import DeclaredApplication
+from pipeline.settings.config import Config
 from pipeline.silver.run import ActiveRun
 from pipeline.spark_compat import silence_query_log
 from pipeline.storage.tables.cluster_failures import is_cluster_failure
@@ -78,19 +79,22 @@ class InputRecords(NamedTuple):
     doubt: str | None
 
 
-def check_conditions(spark: SparkSession, entries: Sequence[DeclaredApplication]) -> None:
+def check_conditions(spark: SparkSession, config: Config) -> None:
     """Raises `ConfigError` for a `where` that is no condition on a single record. It starts no Spark job."""
-    for number, entry in enumerate(entries):
-        if not (entry.where and entry.where.target):
+    conditions = {
+        f"applications.{number}": entry.where for number, entry in enumerate(config.applications)
+    }
+    for setting, where in (conditions | config.gate.records.conditions).items():
+        if not (where and where.target):
             continue
         try:
             with silence_query_log():
-                _ = make_empty_source(spark).where(entry.where.target).schema
+                _ = make_empty_source(spark).where(where.target).schema
         except AnalysisException as error:
             # Spark's message quotes the condition, which may hold a secret.
             raise ConfigError(
                 sanitise(
-                    f"{entry.where.declared_at}applications.{number}.where: Spark refuses this condition "
+                    f"{where.declared_at}{setting}.where: Spark refuses this condition "
                     f"({name_cause(error)}). It must be Spark SQL on the columns {', '.join(SOURCE_COLUMNS)}. "
                     "The key and the value are binary, so write string(value) for the text."
                 )

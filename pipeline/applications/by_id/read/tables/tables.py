@@ -289,7 +289,9 @@ def _open_name(spark: SparkSession, table: Location, version: int | None) -> Tab
         is_in_catalog = False
     except AnalysisException as error:
         raise WrongTable(
-            table, f"cannot be looked up ({name_cause(error)}). Check the settings of its catalog"
+            table,
+            f"cannot be looked up ({name_cause(error)}). If it is in a database, check the setting databases, and "
+            "give it to this command with --conf. Otherwise check the settings of its catalog",
         ) from None
     if not is_in_catalog:
         raise WrongTable(

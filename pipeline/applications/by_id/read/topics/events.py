@@ -105,6 +105,8 @@ class Reading(NamedTuple):
             return _NEVER_BALANCED
         if self.rule.bounds[0] > 1 or self.rule.bounds[1] == 0 or self.is_selective:
             return _NEVER_BALANCED
+        if isinstance(self.rule, Flow) and self.rule.where and not self.is_target:
+            return _NEVER_BALANCED  # Spark may drop it, and its output is then one too many.
         return TARGET if self.is_target else SOURCE
 
     @property
