@@ -18,6 +18,7 @@ from jobs.options import (
     COPY,
     FETCH_ALONE,
     FETCHING,
+    INIT,
     JOB,
     MIRROR,
     PAGE,
@@ -263,6 +264,18 @@ def _compare_mirror(conf: str | None, style: str, wait: float, **values: Any) ->
     from jobs import mirror  # It imports Arrow, which --help should not wait for.
 
     return mirror.run(config, style, wait, click.get_current_context().obj)
+
+
+@cli.command("init", epilog=SPARK_NOTE)
+@_take_options(INIT)
+def _draft_settings(conf: str | None, **values: Any) -> int:
+    config = job.load_config(_name_settings(values), conf)
+    if not config.inputs and config.cluster.bootstrap_server is None:
+        raise click.UsageError("init needs --bootstrap-server HOST:PORT or --input PATH")
+
+    from jobs import init  # It imports Spark, which --help should not wait for.
+
+    return init.run(config, click.get_current_context().obj)
 
 
 @cli.command("doctor")

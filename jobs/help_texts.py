@@ -62,6 +62,7 @@ COMMAND_GROUPS = {
     "Check a cluster": ("audit", "blocked", "mirror"),
     "Understand the results": ("show", "trace", "explain", "report", "sql", "notebooks"),
     "Prepare and automate audits": (
+        "init",
         "doctor",
         "set-up",
         "fetch",
@@ -162,6 +163,15 @@ COMMANDS = {
             3: "The copy is incomplete. The output says what is missing.",
             4: _NOT_FINISHED,
         },
+    ),
+    "init": Help(
+        "Draft the settings that check your applications' records.",
+        "This command finds the inputs, the outputs and the event id of each consumer group, and prints a commented "
+        "file of settings. It declares only what a sample of the records shows, and asks about the rest. With --conf, "
+        "it uses the formats of that file, and leaves out what is declared there. It changes no file, and keeps "
+        "nothing.",
+        {"Draft the settings": "init --bootstrap-server localhost:9092 > audit.yaml"},
+        {0: "The draft is printed. It is no verdict.", 2: _WRONG_USAGE, 4: _NOT_FINISHED},
     ),
     "doctor": Help(
         "Check the installation, and whether a copy is complete.",

@@ -43,6 +43,7 @@ SPARK_COMMANDS = (
     "ingest",
     "replay",
     "detect",
+    "init",
     "mirror",
     "publish",
     "sql",

@@ -499,6 +499,22 @@ MIRROR: Options = (
     *JOB,
 )
 
+INIT: Options = (
+    *CONNECTION,
+    make_inputs("A copy of the logs with payloads, instead of a running cluster."),
+    _make_filter(
+        "--topics",
+        "topics",
+        "Read only the topics that match these patterns. Name inputs and outputs.",
+    ),
+    _make_filter(
+        "--group", "group", "Draft only for the consumer groups that match these patterns."
+    ),
+    _SCOPE,
+    _RATE,
+    SETTINGS,
+)
+
 TRACE: Options = (
     click.argument("parts", nargs=-1, metavar="[ID]..."),
     click.option(

@@ -9,7 +9,7 @@ from pipeline.model.advice import ANY_CLUSTER, Step
 from pipeline.model.installation import get_launcher
 from pipeline.model.manual import cite_page
 from pipeline.model.text import format_count
-from pipeline.report.applications.declaration import Draft
+from pipeline.report.applications.declaration import advise_init
 from pipeline.report.applications.view import ApplicationView
 from pipeline.report.scope_text import RECORDS_NOT_CHECKED
 from pipeline.report.words import Row, join_some
@@ -98,14 +98,14 @@ def suggest_declaration(
     copy: CopyTables,
     answers: Sequence[SubjectAnswer],
     read_views: Callable[[str], Sequence[ApplicationView]],
-) -> Sequence[str]:
-    """Returns the lines that would check the first group, or else topic, of which only blocking was checked.
+) -> Step | None:
+    """Returns how to check the first group, or else topic, of which only blocking was checked.
 
-    For a topic, they declare a group that writes it, or else one that reads it, or else its unknown writer. If the
-    answers are about a producer's missing sends, such a declaration would not find them, so there are no lines.
+    For a topic, that is a group that writes it, or else one that reads it. If the answers are about a producer's
+    missing sends, such a declaration would not find them.
     """
     if any(CHECK_SENDS in answer.steps for answer in answers):
-        return ()
+        return None
     subjects = [fact.uncompared for answer in answers for fact in answer.facts if fact.uncompared]
     groups = [subject.group_id for subject in subjects if subject.group_id]
     topics = [subject.topic for subject in subjects if subject.topic][:1]
@@ -114,4 +114,4 @@ def suggest_declaration(
     for view in read_views(groups[0]) if groups else ():
         if view.declaration:
             return view.declaration
-    return Draft(None, (), topics).format_lines() if topics else ()
+    return advise_init(None) if topics else None

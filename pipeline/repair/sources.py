@@ -62,11 +62,13 @@ class OpenedLog(NamedTuple):
     Attributes:
         cleaned_below: See `find_cleaned_below`.
         known_end: The log is known to reach this offset. If it ends earlier, a marker may be cut off.
+        last_segment_offset: Reading from here on finds its end quickly.
     """
 
     read: ReadLog
     cleaned_below: int
     known_end: int
+    last_segment_offset: int = 0
 
 
 def open_readers(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -> list[OpenedLog]:
@@ -107,7 +109,8 @@ def open_copy(
             )
         parts = sorted(tasks[replica.replica_id], key=attrgetter("base_offset", "start"))
         cleaned_below = find_cleaned_below(plan.log_dir_by_path[replica.log_dir_path], replica)
-        return OpenedLog(partial(_read_files, parts), cleaned_below, log.known_end)
+        last_offset = max((part.base_offset for part in parts), default=0)
+        return OpenedLog(partial(_read_files, parts), cleaned_below, log.known_end, last_offset)
 
     return list(map(open_log, logs))
 
@@ -124,7 +127,7 @@ def _open_cluster(config: Config, cluster_id: str, logs: Sequence[AuditedLog]) -
                 if log.is_same(*partition.key, partition.format_topic_id()):
                     end = _find_end(client, partition, log)
                     read = partial(_fetch, source.divide_rate(len(logs)), partition, end)
-                    return OpenedLog(read, HIGH, log.known_end)
+                    return OpenedLog(read, HIGH, log.known_end, end)
             raise UsageError(
                 f"the cluster does not list the audited {log}. Either its topic was deleted and perhaps created "
                 "again, or this user lacks the permission Describe on it."

@@ -29,7 +29,7 @@ from schemas.gold import END_REASONS
 _REQUESTED = (declared_application.DETECTOR.code, delivery.DETECTOR.code, streams_state.CODE)
 """The user has asked for these checks, so the screen always says what they left out."""
 _HOW_TO_PROVE = (
-    "To prove that an application loses or repeats records, declare it as "
+    "To prove that an application loses or repeats records, run init as "
     f"{cite_page('guides/declared-applications.md')} shows."
 )
 

@@ -58,12 +58,11 @@ _OF_PRODUCER = {
 }
 """The settings that a producer can have. Stored settings always have the last one."""
 PLACEHOLDERS = {
-    "group": "<consumer-group>",
-    "outputs": "<output-topic>",
+    "table": "<table>",
     "outputs_per_input": "<number>",
     "by": "<event-id>",
 }
-"""What `show` prints for the settings that the logs do not show."""
+"""What `init` prints for the settings that the logs do not show."""
 
 
 class OutputsPerInput(WithoutBlanks):
@@ -321,11 +320,14 @@ class DeclaredApplication(WithoutBlanks):
     starts: Annotated[Literal["first_output", "earliest"], ANY_CASE] = default_to("first_output")
     deletes: Annotated[Literal["reported", "allowed"], ANY_CASE] = default_to("reported")
 
-    @field_validator(*PLACEHOLDERS, mode="before")
+    @field_validator("outputs", "outputs_per_input", "by", "sent", mode="before")
     @classmethod
     def _refuse_placeholder(cls, value: Any) -> Any:
-        if isinstance(value, str) and value in PLACEHOLDERS.values():
-            raise ValueError(f"replace the placeholder {value} with the value for your application")
+        for text in value.values() if isinstance(value, dict) else [value]:
+            if isinstance(text, str) and text in PLACEHOLDERS.values():
+                raise ValueError(
+                    f"replace the placeholder {text} with the value for your application"
+                )
         return value
 
     @field_validator("max_pause", mode="before")

@@ -6,24 +6,20 @@ The transactional id payments-1 (producer 7) commits the offsets of group billin
 from pathlib import Path
 
 import pytest
-import yaml
 
 from jobs import show
 from pipeline.answers.consumers import groups
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.texts.pasted_answers import answer_text
-from pipeline.model.errors import ConfigError, UsageError
-from pipeline.report.applications.declaration import Draft
+from pipeline.model.errors import UsageError
 from pipeline.report.scope_text import RECORDS_NOT_CHECKED
-from pipeline.settings.applications import PLACEHOLDERS
 from pipeline.settings.record_rules import Unique
 from pipeline.storage.tables.run_tables import RunTables
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import TXN_TOPIC
 from schemas.gold import AFFECTED_RANGE
 from tests.answers.test_group_warnings import build_rows
-from tests.applications.test_declarations import load_text
 from tests.report.answered import ask, list_codes, list_numbers
 from tests.support import stored_output
 from tests.support.stored_output import RUN_ID, START_MS, make_finding, summary
@@ -189,31 +185,7 @@ def test_each_negative_producer_id_means_no_idempotence(tmp_path):
     assert list_numbers(ask(copies, "orders"), "Producers") == [1]
 
 
-@pytest.mark.parametrize("forgotten", PLACEHOLDERS)
-def test_each_placeholder_is_refused_until_it_is_replaced(tmp_path, forgotten):
-    values = {"group": "billing", "outputs": "invoices", "outputs_per_input": "1", "by": "key"}
-    text = "\n".join(Draft(None, ["orders"], []).format_lines())
-    for name in values.keys() - {forgotten}:
-        text = text.replace(PLACEHOLDERS[name], values[name])
-    with pytest.raises(ConfigError, match=PLACEHOLDERS[forgotten]):
-        load_text(tmp_path, text)
-    assert load_text(
-        tmp_path, text.replace(PLACEHOLDERS[forgotten], values[forgotten])
-    ).applications
-
-
 @pytest.mark.parametrize("question", ["billing", "payments-1"])
 def test_results_that_may_be_wrong_come_first(output, question):
     note = {"code": "streams_state", "class": "changed_after_abort", "severity": "info"}
     assert ask(_open(output, OF_GROUP | note), question).facts[0].label == "UNKNOWN"
-
-
-def test_the_declaration_offers_a_count_that_is_accepted(tmp_path):
-    *lines, offer = Draft(
-        "billing", ["orders", "returns"], ["invoices"], can_be_counted=True
-    ).format_lines()
-    (entry,) = yaml.safe_load("\n".join(lines))["applications"]
-    kept = {name: value for name, value in entry.items() if name not in offer.split()}
-    text = yaml.safe_dump({"applications": [kept | {"outputs_per_input": 1}]})
-    (counted,) = load_text(tmp_path, text).counted_applications
-    assert counted.group == "billing"

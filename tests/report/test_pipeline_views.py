@@ -1,13 +1,11 @@
 """Spark jobs, deliveries, blocked inputs and suggested declarations in the views of applications."""
 
 import pytest
-import yaml
 
 import kafka_transaction_audit as kta
 from jobs import cli
 from pipeline.report.applications.deliveries import read_deliveries
 from pipeline.report.applications.view import State
-from pipeline.settings.applications import PLACEHOLDERS
 from pipeline.settings.config import Config
 from pipeline.storage.tables import stored
 from pipeline.storage.tables.run_tables import RunTables
@@ -168,14 +166,10 @@ def test_a_hang_blocks_those_who_have_not_passed_it(services, topic, severity, b
     assert {name for name in views if views[name].state is State.BLOCKED} == blocked
 
 
-@pytest.mark.parametrize(("group", "inputs"), [("007", {"inputs": "inputs"}), ("loop", {})])
-def test_a_declaration_has_the_topics_but_leaves_the_ratio_to_the_user(services, group, inputs):
-    view = read_views(services, about=summary(steady_ratios={"007": 2, "loop": 1}))[group]
-    (entry,) = yaml.safe_load("\n".join(view.declaration))["applications"]
-    assert entry == PLACEHOLDERS | {"group": group, "outputs": "outputs"} | inputs
+def test_an_undeclared_group_leads_to_init(services):
+    assert read_views(services)["007"].declaration.command.endswith(" --group 007")
 
 
-def test_a_declaration_names_no_pseudonym(services):
+def test_that_command_names_no_pseudonym(services):
     view = read_views(services, about=summary(redaction={}))["tidy"]
-    (entry,) = yaml.safe_load("\n".join(view.declaration))["applications"]
-    assert entry["group"] == PLACEHOLDERS["group"]
+    assert view.declaration.command.endswith("init --bootstrap-server <host:port>")

@@ -50,8 +50,7 @@ def answer_unknown_error(paste: Paste, *, names_record: bool = False) -> Subject
 def advise_record_check() -> Step:
     """Returns the step that needs no knowledge of an error."""
     return Step(
-        "To check the records anyway, declare the application in a file. After an audit, show GROUP prints a "
-        "declaration to complete. Then run:",
+        "To check the records anyway, declare the application in a file, which the command init drafts. Then run:",
         f"{get_launcher()} {ANY_CLUSTER} --conf FILE",
         kind="check_records",
     )

@@ -13,7 +13,7 @@ from pipeline.bronze.coverage.doubts import read_doubts
 from pipeline.detect import lso_pinned
 from pipeline.gold.affected_ranges import list_possible_losses
 from pipeline.gold.registry.detectors import get_detector
-from pipeline.model.advice import are_plain
+from pipeline.model.advice import Step, are_plain
 from pipeline.model.detector_state import Extent
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
@@ -28,7 +28,7 @@ from pipeline.model.summary import (
 from pipeline.model.text import format_count, sanitise
 from pipeline.report import run_text
 from pipeline.report.applications import stores
-from pipeline.report.applications.declaration import Draft
+from pipeline.report.applications.declaration import advise_init
 from pipeline.report.applications.deliveries import Delivery, read_deliveries, warn_of_wrong_reads
 from pipeline.report.applications.producers import list_sources
 from pipeline.report.applications.surplus import describe_surplus, divide_by_role
@@ -301,7 +301,7 @@ class _Context:
             stores=stores.summarise_stores(changelogs, local_stores),
             periods=_select_copy(periods, copy),
             blockers=self._list_blockers(name, {row["topic"] for row in inputs}),
-            draft=self._suggest_declaration(name, inputs, outputs, changelogs),
+            declaration=self._suggest_declaration(name),
             deliveries=deliveries,
             is_topic_scope=self._is_topic_scope,
             surplus=describe_surplus(topics, ratio),
@@ -390,20 +390,11 @@ class _Context:
             and self._offsets.get((name, pin.partition_name), 0) <= (pin.first_offset or 0)
         ]
 
-    def _suggest_declaration(
-        self, name: str, inputs: Sequence[Row], outputs: Sequence[Row], changelogs: Sequence[Row]
-    ) -> Draft | None:
-        """A declaration needs the real name of the group, which a pseudonym or an escaped name is not."""
+    def _suggest_declaration(self, name: str) -> Step | None:
+        """`init` needs the real name of the group, which a pseudonym is not."""
         if any(entry.get("outputs") for entry in self._declared.get(name, ())):
             return None
-        former = {row.topic for row in self._findings.get(name, ()) if row.is_of(FORMER_INPUT)}
-        return Draft(
-            name if are_plain(name) and not self._is_redacted else None,
-            {row["topic"] for row in inputs} - former,
-            {row["topic"] for row in outputs} - {row["topic"] for row in changelogs},
-            None if changelogs else self._ratios.get(name),
-            can_be_counted=bool(outputs) and not changelogs,
-        )
+        return advise_init(None if self._is_redacted else name)
 
     def _explain_differences(
         self, inputs: Sequence[Row], findings: Sequence[Finding]

@@ -6,10 +6,9 @@ from enum import Enum, StrEnum
 from typing import NamedTuple
 
 from pipeline.gold.finding_lists import sort_by_severity
-from pipeline.model.advice import are_plain
+from pipeline.model.advice import Step, are_plain
 from pipeline.model.finding import INFO, PROVEN, Finding
 from pipeline.model.text import format_count, plural
-from pipeline.report.applications.declaration import Draft
 from pipeline.report.applications.deliveries import Delivery
 from pipeline.report.applications.history import Remark as Remark
 from pipeline.report.applications.history import tell_history
@@ -140,7 +139,7 @@ class ApplicationView(NamedTuple):
         caveat: What its findings, or their absence, cannot show.
         periods: Its rows of `silver.group_period`.
         blockers: Those of `topic_findings` that keep it from reading on, if it uses read_committed.
-        draft: What `declaration` is made from. It is None if its outputs are declared.
+        declaration: How to declare it. It is None if its outputs are declared.
         is_spark_job: It has no group, and `group_id` is the place of its checkpoint.
         is_producer: It is a declared producer, and no group has its name.
         may_repeat: It is a Spark job whose offset went back, and no comparison shows what it has written since.
@@ -166,7 +165,7 @@ class ApplicationView(NamedTuple):
     stores: list[Store]
     periods: Sequence[Row] = ()
     blockers: Sequence[Finding] = ()
-    draft: Draft | None = None
+    declaration: Step | None = None
     is_spark_job: bool = False
     is_producer: bool = False
     may_repeat: bool = False
@@ -181,11 +180,6 @@ class ApplicationView(NamedTuple):
     def history(self) -> list[Remark]:
         """What its members and offsets did, in the order of time."""
         return [] if self.is_spark_job else tell_history(self.periods, self.findings)
-
-    @property
-    def declaration(self) -> list[str]:
-        """The lines of the setting that would declare it, with placeholders, unless its outputs are declared."""
-        return self.draft.format_lines() if self.draft else []
 
     @property
     def has_plain_name(self) -> bool:

@@ -134,7 +134,7 @@ class ChangeReader(NamedTuple):
         rows = []
         needs_headers = self.needs_headers
         for record in records:
-            payload = _Payload(record, decoders[record["topic"]])
+            payload = Payload(record, decoders[record["topic"]])
             for part, values in fields.items():
                 values.append(payload.read_part(part))
             rows.append(
@@ -158,7 +158,7 @@ class ChangeReader(NamedTuple):
                 chosen[place] = choose_decoder(self.decoders, self.input_topic, place)
         return chosen
 
-    def _describe(self, payload: _Payload, headers: Mapping[str, str]) -> dict[str, object]:
+    def _describe(self, payload: Payload, headers: Mapping[str, str]) -> dict[str, object]:
         problem = payload.problem  # A value of which no field is declared may have any format.
         value = payload.record.get("value")
         change = Change(ChangeKind.DELETE)
@@ -178,7 +178,7 @@ class ChangeReader(NamedTuple):
         return blake2b(self.hash_key + content, digest_size=DIGEST_BYTES).digest()
 
 
-class _Payload:
+class Payload:
     """Decodes the key and the value of a record at most once. What cannot be read is None."""
 
     def __init__(self, record: Mapping[str, Any], decoders: Mapping[str, Decode]) -> None:
@@ -256,12 +256,12 @@ def _number_binlog_file(value: object) -> object:
 
 def classify_change(document: object, headers: Mapping[str, str] | None = None) -> Change:
     """Takes a decoded value. The `headers` count as fields of a flattened change."""
-    fields = _list_fields(document)
+    fields = list_fields(document)
     if "payload" in fields and fields.keys() <= {"schema", "payload"}:
         if fields["payload"] is None and "schema" in fields:
             return Change(ChangeKind.MARK)
-        fields = _list_fields(fields["payload"])
-    source = _list_fields(fields.get("source"))
+        fields = list_fields(fields["payload"])
+    source = list_fields(fields.get("source"))
     if isinstance(fields.get("op"), str) and (source or fields.keys() & {"before", "after"}):
         return _read_envelope(fields, source)
     return _read_flattened({**headers, **fields} if headers else fields)
@@ -294,7 +294,8 @@ def _read_flattened(fields: Mapping[str, Any]) -> Change:
     return Change(kind, identity, data)
 
 
-def _list_fields(document: object) -> Mapping[str, Any]:
+def list_fields(document: object) -> Mapping[str, Any]:
+    """Takes a decoded key or value, or a part of one. Only an object or a message has fields."""
     if isinstance(document, dict):
         return document
     if hasattr(document, "ListFields"):  # a Protobuf message

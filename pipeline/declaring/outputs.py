@@ -1,0 +1,142 @@
+"""Finds the topics that a group writes: by its transactions, or else by the ids that they share with its input."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from functools import cache, partial
+from typing import NamedTuple
+
+from pipeline.declaring.filters import Link, find_link
+from pipeline.declaring.groups import Group, is_changelog
+from pipeline.declaring.links import list_shared
+from pipeline.declaring.records import Stretch, TopicReader
+from pipeline.declaring.samples import Sample, split_words, take_sample
+from pipeline.model.errors import AuditError
+
+_MAX_CANDIDATES = 100
+"""Of more topics, only those that are named like a group are tried as its output."""
+_COMMON_WORDS = {"app", "application", "connect", "consumer", "group", "service", "sink", "stream"}
+
+
+class GroupOutputs(NamedTuple):
+    """What the samples show of a group.
+
+    Attributes:
+        links: One for each entry that it needs.
+        unlinked: Its outputs that share no id with its input.
+        candidates: Topics that have the ids of its input, although nothing shows that it writes them.
+    """
+
+    group: Group
+    inputs: Sequence[Sample]
+    links: Sequence[Link]
+    unlinked: Sequence[Sample]
+    candidates: Sequence[str]
+
+
+class OutputFinder:
+    """Takes all groups and user topics of a run. It reads the end of each topic at most once.
+
+    Attributes:
+        problems: Why a topic that was sampled cannot be read, or decoded.
+    """
+
+    def __init__(self, reader: TopicReader, groups: Sequence[Group], topics: Iterable[str]) -> None:
+        self.problems: dict[str, str] = {}
+        self.written = {topic for group in groups for topic in group.outputs}
+        self._reader = reader
+        self._candidates = sorted(
+            topic for topic in topics if topic not in self.written and not is_changelog(topic)
+        )
+        self._plain_reader_counts = Counter(
+            topic for group in groups if not group.outputs for topic in group.inputs
+        )
+        self._sample_candidate = cache(self._sample_output)
+
+    def find(self, group: Group) -> GroupOutputs:
+        inputs = [
+            self._sample(topic, partial(self._reader.read_input, topic, group.positions))
+            for topic in group.inputs
+        ]
+        if not group.outputs:
+            return self._guess(group, inputs)
+        links, unlinked = [], []
+        for output in map(self._sample_output, group.outputs):
+            if link := _link_inputs(group, inputs, output):
+                links.append(link)
+            else:
+                unlinked.append(output)
+        return GroupOutputs(group, inputs, _add_up_outputs(group, links), unlinked, ())
+
+    def _guess(self, group: Group, inputs: Sequence[Sample]) -> GroupOutputs:
+        """Any reader of the input may have written a topic with its ids. So its name must fit, or there is no other."""
+        read = {key.topic for key in group.positions}
+        others = [topic for topic in self._candidates if topic not in read]
+        named = [topic for topic in others if _list_stems(topic) & _list_stems(group.name)]
+        links = [link for link in self._link_all(group, inputs, named) if link.counts.delay_ms >= 0]
+        is_certain = True
+        if not links and len(others) <= _MAX_CANDIDATES:
+            links = [
+                own for own in self._link_all(group, inputs, others) if own.counts.delay_ms > 0
+            ]
+            is_certain = all(self._plain_reader_counts[topic] == 1 for topic in group.inputs)
+        if is_certain and len(links) == 1:
+            return GroupOutputs(group, inputs, links, (), ())
+        return GroupOutputs(group, inputs, (), (), [link.outputs.topics[0] for link in links])
+
+    def _link_all(
+        self, group: Group, inputs: Sequence[Sample], topics: Sequence[str]
+    ) -> list[Link]:
+        links = (_link_inputs(group, inputs, self._sample_candidate(topic)) for topic in topics)
+        return [link for link in links if link]
+
+    def _sample_output(self, topic: str) -> Sample:
+        return self._sample(topic, partial(self._reader.read_output, topic))
+
+    def _sample(self, topic: str, read: Callable[[], list[Stretch]]) -> Sample:
+        try:
+            sample = take_sample(topic, read(), self._reader.choose_decoders(topic))
+        except AuditError as error:
+            sample = Sample((topic,), problem=str(error))
+        if sample.problem:
+            self.problems[topic] = sample.problem
+        return sample
+
+
+def _list_stems(name: str) -> set[str]:
+    return {word.removesuffix("s") for word in split_words(name) if word[2:]} - _COMMON_WORDS
+
+
+def _link_inputs(group: Group, inputs: Sequence[Sample], output: Sample) -> Link | None:
+    """Takes the input that explains most of the output, and the others that explain further parts of it.
+
+    The second side of a join has the ids of the first, but gives no output of its own.
+    """
+    links = [link for own in inputs if (link := find_link(group, own, output))]
+    links.sort(key=lambda link: ("." in link.by.input, len(_list_ids(link))), reverse=True)
+    if not links:
+        return None
+    united, *others = links
+    for link in others:
+        if link.by == united.by and _list_ids(link).isdisjoint(_list_ids(united)):
+            united = find_link(group, united.inputs + link.inputs, output) or united
+    return united
+
+
+def _add_up_outputs(group: Group, links: Sequence[Link]) -> list[Link]:
+    """Outputs that divide an input among themselves share an entry."""
+    united: list[Link] = []
+    for link in links:
+        for number, other in enumerate(united):
+            is_alike = (link.by, link.inputs.topics) == (other.by, other.inputs.topics)
+            if is_alike and _list_ids(link).isdisjoint(_list_ids(other)):
+                outputs = other.outputs + link.outputs
+                if both := find_link(group, link.inputs, outputs):
+                    united[number] = both
+                    break
+        else:
+            united.append(link)
+    return united
+
+
+def _list_ids(link: Link) -> set[int]:
+    return list_shared(link.inputs, link.outputs, link.by)
