@@ -9,6 +9,7 @@ from jobs import attempts, doctor, set_up
 from jobs import run as job
 from jobs.failures import find_root_cause
 from jobs.help_texts import COMMAND_GROUPS, COMMANDS, FIRST_OPTIONS, PROGRAM_HELP, SPARK_NOTE
+from jobs.levels import Level
 from jobs.messages import print_message
 from jobs.options import (
     ACCEPT,
@@ -278,19 +279,28 @@ def _draft_settings(conf: str | None, **values: Any) -> int:
     return init.run(config, click.get_current_context().obj)
 
 
-@cli.command("doctor")
+@cli.command("doctor", epilog=SPARK_NOTE)
+@_take_options(CONNECTION)
 @make_inputs("A copy of logs to check. You can repeat this option.")
 @click.option(
     "--output", metavar="DIR", help="The output folder to check.  [default: ./audit-output]"
 )
 @SETTINGS
 def _run_doctor(conf: str | None, **values: Any) -> int:
-    config = job.load_config({name: value for name, value in values.items() if value}, conf)
+    config = job.load_config(_name_settings(values), conf)
+    has_declarations = (
+        config.applications or config.gate.records.formats or values["cluster__bootstrap_server"]
+    )
+    if has_declarations:
+        set_up.extend_and_restart(Level.SPARK)
     if conf:
         print(f"ok     settings {sanitise(conf)}")
-    if config.applications:
-        print("later  Only an audit opens the declared groups, tables and checkpoints.")
-    return doctor.run(config.inputs, config.output)
+    codes = {doctor.run(config.inputs, config.output)} - {0}
+    if has_declarations:
+        from jobs import doctor_declarations  # It imports Spark, which --help should not wait for.
+
+        codes |= doctor_declarations.run(config, click.get_current_context().obj)
+    return min(codes, default=0)
 
 
 @cli.command("collect", add_help_option=False, context_settings={"ignore_unknown_options": True})

@@ -174,15 +174,19 @@ COMMANDS = {
         {0: "The draft is printed. It is no verdict.", 2: _WRONG_USAGE, 4: _NOT_FINISHED},
     ),
     "doctor": Help(
-        "Check the installation, and whether a copy is complete.",
+        "Check the installation, a copy and your declarations.",
         "Use this command if an audit does not start, or before you audit a large copy. It checks the settings, "
         "Java, Python, Spark, the JARs and the free disk space, and whether another run is using the output. With "
-        "--input, it also lists the files and partitions that are missing from the copy.",
-        {"Check the installation and a copy": "doctor --input /copies/monday"},
+        "--input, it also lists the files and partitions that are missing from the copy. With --conf, it opens each "
+        "declared group, topic, table, file and schema, and tries by and where on a few records. It writes no run.",
+        {
+            "Check the installation and a copy": "doctor --input /copies/monday",
+            "Check declarations": "doctor --bootstrap-server localhost:9092 --conf audit.yaml",
+        },
         {
             0: "All checks passed.",
-            2: "An audit cannot start. The output says why.",
-            3: "A copy is incomplete, or only an audit can tell whether it is complete.",
+            2: "An audit cannot start, or a declaration is wrong. The output says why.",
+            3: "A copy is incomplete, or the command is unsure about a copy or a declaration.",
         },
     ),
     "gate": Help(

@@ -23,7 +23,6 @@ PAGES = tuple(
         "guides/my-data.md",
         "guides/offset-race.md",
         "guides/applications.md",
-        "guides/declared-applications.md",
     )
 )
 BLOCK = re.compile(

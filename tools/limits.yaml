@@ -173,7 +173,7 @@ DoubtKind:
   uncounted_application:
     meaning: A declared [count](../reference/pipelines.md#when-a-count-is-unknown), [pipeline](../reference/pipelines.md#findings-of-a-pipeline)
       or [Spark job](../reference/application-checks.md#checkpoints-that-are-not-checked) was not checked.
-    remedy: Check its declaration, [the copy](../guides/declared-applications.md#2-run-the-audit), and
+    remedy: Check its declaration, [the copy](../guides/declared-applications.md#3-run-the-audit), and
       [the access to its table](../guides/lake-tables.md#3-run-the-audit).
   store_not_checked:
     meaning: A store of `--state-dir` was not checked.

@@ -10,6 +10,7 @@
     entries.py       decides how much to declare, and what to ask
     draft.py         writes the YAML
     For `doctor`:
+    inventory.py     lists the topics and the positions of the groups
     checks.py        opens what a declaration names, and tries it on the records
 
 Tests: `tests/declaring`.

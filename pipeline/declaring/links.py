@@ -10,7 +10,7 @@ from pipeline.model.keys import Partition
 from pipeline.settings.applications import EventId
 
 MIN_EVENTS = 3
-_UNIQUE_SHARE = 0.9
+UNIQUE_SHARE = 0.9
 """An input may have some repeats of its own."""
 _SHARED_SHARE = 0.2
 """Of the side with fewer ids. The two samples need not cover the same time."""
@@ -40,7 +40,7 @@ def list_unique_parts(sample: Sample) -> list[str]:
     unique = [
         part
         for part, counts in sample.ids.items()
-        if len(counts) >= max(MIN_EVENTS, _UNIQUE_SHARE * counts.total())
+        if len(counts) >= max(MIN_EVENTS, UNIQUE_SHARE * counts.total())
     ]
     return sorted(
         unique,

@@ -24,6 +24,7 @@ from pipeline.wire.arrays import Chunk
 from pipeline.wire.batch import Damage
 from pipeline.wire.examine import read_from
 from pipeline.wire.scan import scan
+from schemas.codes import INTERNAL_TOPICS
 
 ReadLog = Callable[[int], Iterator[tuple[int, Chunk | Damage]]]
 """Yields what follows an offset, each piece after the name of its segment. The first batches may lie before it."""
@@ -103,7 +104,7 @@ def open_copy(
                 row.leader_epochs[-1:],
             ),
         )
-        if not replica.has_payloads:
+        if not replica.has_payloads and log.topic not in INTERNAL_TOPICS:
             raise UsageError(
                 f"the copy of {log} has no payloads. Pass bootstrap_servers, or the path of a copy with payloads."
             )
