@@ -9,6 +9,8 @@ from pyspark.sql import SparkSession
 from pipeline.model.errors import ConfigError
 from pipeline.model.text import sanitise
 from pipeline.settings.databases import Database
+from pipeline.spark.session import is_connect
+from pipeline.storage.tables.job_names import share_class_loader
 
 _CATALOG = "org.apache.spark.sql.execution.datasources.v2.jdbc.JDBCTableCatalog"
 _FETCH_SIZE = "10000"
@@ -24,10 +26,8 @@ def attach_databases(spark: SparkSession, databases: Sequence[Database]) -> None
     for database in databases:
         settings = _list_settings(database)
         present = {key: spark.conf.get(key, None) for key in settings}
-        if present == settings:
-            continue
         # Spark reads the settings of a catalog only once. It would go on with the former database.
-        if any(present.values()):
+        if any(present.values()) and present != settings:
             raise _refuse(
                 database,
                 "this Spark session already has a catalog of that name, with other settings. Choose another name, "
@@ -66,6 +66,8 @@ def _add_jar(spark: SparkSession, database: Database, jar: Path) -> None:
             database, f"the file {jar} does not exist. Set jar to the file of its JDBC driver"
         )
     spark.sql(f"ADD JAR {jar.absolute().as_uri()}")
+    if not is_connect(spark):
+        share_class_loader(spark.sparkContext)
 
 
 def _refuse(database: Database, problem: str) -> ConfigError:

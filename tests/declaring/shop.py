@@ -42,7 +42,9 @@ def write_shop(root):
     numbers = range(ORDER_COUNT)
     events = [(number, "OrderPlaced") for number in numbers]
     events += [(number, "OrderShipped") for number in numbers[:10]]
-    rows = [f"{kind[5]}-{number},ORD-{number},{broker.now_ms}\n" for number, kind in events]
+    rows = [
+        f"{kind[5]}-{number},ORD-{number},{broker.now_ms + number}\n" for number, kind in events
+    ]
     (root / "outbox.csv").write_text("".join(["id,order_id,time\n", *rows]))
     events.remove((UNSENT, "OrderPlaced"))
     broker.append(("orders", 0), [make_event(*event) for event in events])

@@ -2,7 +2,7 @@
 
 Spark keeps a job's description with the thread that starts the job, so the name is kept for each thread too.
 Names reach Spark's UI and its event log. They must hold no text from the logs or the settings.
-Outside of `name_jobs`, nothing here touches Spark.
+Outside of `name_jobs` and `share_class_loader`, nothing here touches Spark.
 """
 
 from __future__ import annotations
@@ -12,9 +12,10 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
+    from pyspark import SparkContext
     from pyspark.sql import SparkSession
 
 
@@ -35,6 +36,7 @@ class _JobName(NamedTuple):
 
 
 _current: ContextVar[_JobName | None] = ContextVar("job_name", default=None)
+_class_loader: ContextVar[tuple[SparkContext, object] | None] = ContextVar("loader", default=None)
 
 
 @contextmanager
@@ -84,6 +86,22 @@ def name_code(code: Callable[..., object]) -> str:
     return f"{named.__module__.rpartition('.')[2]}.{named.__qualname__.partition('.<')[0]}"
 
 
+def share_class_loader(context: SparkContext) -> None:
+    """Lets later `JobThreads` find the classes of `ADD JAR`. Spark gives them only to the thread that ran it."""
+    _class_loader.set((context, _find_java_thread(context).getContextClassLoader()))
+
+
+def _find_java_thread(context: Any) -> Any:
+    return context._jvm.java.lang.Thread.currentThread()
+
+
+def _run_with_class_loader[Result](work: Callable[[], Result]) -> Result:
+    context, loader = _class_loader.get() or (None, None)
+    if context and context._jsc:  # It has not been stopped.
+        _find_java_thread(context).setContextClassLoader(loader)
+    return work()
+
+
 class JobThreads(ThreadPoolExecutor):
     """Threads whose Spark jobs have the name, the job group and the tags of the thread that submits the work."""
 
@@ -95,6 +113,7 @@ class JobThreads(ThreadPoolExecutor):
         **keywords: Parameters.kwargs,
     ) -> Future[Result]:
         work: Callable[[], Result] = partial(function, *arguments, **keywords)
+        work = partial(_run_with_class_loader, work)
         if name := _current.get():
             from pyspark import inheritable_thread_target
 

@@ -54,6 +54,12 @@ _CSV_HINT = (
     "WITH (header=true, inferSchema=true) after their path. If your Spark ignores or refuses that, create a table "
     "with these options, and name it"
 )
+_OF_DATABASE = {
+    "FAILED_JDBC.CONNECTION": "Its database is down, or refuses the login. Check its url, its user and its password",
+    "CANNOT_LOAD_CATALOG.PLUGIN_CLASS_NOT_FOUND": "Spark lacks a class. For a database, check its driver and its jar",
+    "REQUIRES_SINGLE_PART_NAMESPACE": "Name its database in the setting databases, and give that file with --conf",
+}
+"""The advice for some of Spark's error conditions."""
 _BLANKS = " \t\r\n\xa0"
 """Kafka allows none of them in the name of a topic, but a CSV file or a column of fixed width can add them."""
 _HASHES = "hash_high bigint, hash_low bigint, hash_written bigint, remark string, field_hashes array<bigint>"
@@ -288,16 +294,14 @@ def _open_name(spark: SparkSession, table: Location, version: int | None) -> Tab
     except ValueError:
         is_in_catalog = False
     except AnalysisException as error:
-        raise WrongTable(
-            table,
-            f"cannot be looked up ({name_cause(error)}). If it is in a database, check the setting databases, and "
-            "give it to this command with --conf. Otherwise check the settings of its catalog",
-        ) from None
+        cause = name_cause(error)
+        advice = _OF_DATABASE.get(cause, "Check the settings of its catalog")
+        raise WrongTable(table, f"cannot be looked up ({cause}). {advice}") from None
     if not is_in_catalog:
         raise WrongTable(
             table,
-            "is not in Spark's catalog. Check its name and the settings of the catalog. If you mean the folder "
-            "of a Delta table, write its path with a /",
+            "is not in Spark's catalog. Check its name, and the settings of its database or catalog. If you mean "
+            "the folder of a Delta table, write its path with a /",
         )
     try:
         return _pin_version(spark, name, version)
@@ -381,9 +385,9 @@ def explain_failure(table: Location) -> Iterator[None]:
             raise
         if advice := explain_missing_connector(str(error)):
             raise WrongTable(table, f"cannot be read. {advice}") from error
-        raise WrongTable(
-            table, f"cannot be read ({name_cause(error)}). Query it in Spark to see the details"
-        ) from error
+        cause = name_cause(error)
+        advice = _OF_DATABASE.get(cause, "Query it in Spark to see the details")
+        raise WrongTable(table, f"cannot be read ({cause}). {advice}") from error
 
 
 def name_cause(error: Exception) -> str:
