@@ -5,7 +5,7 @@ suspected faults of each group. The ids come from a sample of the records.
 """
 
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from jobs import run as job
 from jobs import show
@@ -15,6 +15,7 @@ from pipeline.answers.copy_tables import open_copies
 from pipeline.applications.by_id.read.payloads.formats import load_decoder
 from pipeline.bronze.cluster.fetch.audit_input import FOLDER
 from pipeline.bronze.coverage.fetches.topic_scope import find_positions
+from pipeline.bronze.inputs.group_positions import GroupPosition
 from pipeline.bronze.inputs.plan import build_plan
 from pipeline.declaring.draft import SettingsDraft, draft_entries, format_draft
 from pipeline.declaring.groups import list_groups
@@ -77,7 +78,7 @@ def draft_from_run(stored: show.StoredRun, config: Config) -> SettingsDraft:
     if summary is None or not copies:
         raise UsageError("the input has no log, so there is nothing to draft.")
     copy = copies[0]
-    asked = {}
+    asked: Mapping[str, Sequence[GroupPosition]] = {}
     if get_scope(summary) == "topics":
         asked = find_positions(build_plan(config.inputs or [store.join(stored.root, FOLDER)]))
     of_groups = [finding for finding in copy.findings if finding.group_id is not None]

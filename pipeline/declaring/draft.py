@@ -128,5 +128,5 @@ def _format_value(value: object) -> str:
         items = ", ".join(map(_format_value, value))
         return f"[{items}]" if value[1:] else items
     if isinstance(value, str) and not (_PLAIN.fullmatch(value) and yaml.safe_load(value) == value):
-        return yaml.safe_dump(value, default_style='"', width=math.inf).strip()
+        return str(yaml.safe_dump(value, default_style='"', width=math.inf)).strip()
     return str(value)

@@ -54,14 +54,21 @@ def is_changelog(topic: str) -> bool:
     return topic.endswith(CHANGELOG_SUFFIX) or topic.startswith(_QUIX_CHANGELOG_PREFIX)
 
 
+def list_offsets(answer: GroupPosition) -> Offsets:
+    return {
+        Partition(topic, number): offset
+        for topic, of_topic in answer.offsets.items()
+        for number, offset in of_topic.items()
+    }
+
+
 def list_groups(
     copy: CopyTables, findings: Sequence[Finding], asked: Mapping[str, Sequence[GroupPosition]]
 ) -> Iterator[Group]:
     """Yields those that read a topic of the run. `asked` has the positions of `--scope topics`."""
     positions = _read_offsets(copy, is_latest=[True])
     for name, answers in asked.items():
-        for topic, offsets in answers[-1].offsets.items():
-            positions[name] |= {Partition(topic, number): offsets[number] for number in offsets}
+        positions[name] |= list_offsets(answers[-1])
     first_commits = _read_offsets(copy, count_reason=[InputReason.FIRST_COMMIT.value])
     topic_rows = group_rows(copy.read(GROUP_TOPIC), itemgetter("group_id"))
     by_group = group_rows(findings, attrgetter("group_id"))

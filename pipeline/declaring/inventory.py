@@ -10,6 +10,7 @@ from pipeline.bronze.coverage.fetches.topic_scope import find_positions
 from pipeline.bronze.inputs.group_positions import GroupPosition
 from pipeline.bronze.inputs.inventory import UNKNOWN_CLUSTER
 from pipeline.bronze.inputs.plan import build_plan
+from pipeline.declaring.groups import list_offsets
 from pipeline.declaring.records import TopicReader
 from pipeline.model.keys import Partition
 from pipeline.repair.sources import AuditedLog
@@ -54,11 +55,7 @@ def take_inventory(config: Config) -> Inventory:
 
 
 def _read_answer(answer: GroupPosition) -> Position:
-    offsets = {
-        Partition(topic, number): offset
-        for topic, of_topic in answer.offsets.items()
-        for number, offset in of_topic.items()
-    }
+    offsets = list_offsets(answer)
     if answer.failure:
         return Position(offsets, f"its offsets cannot be read, because {answer.failure}")
     return Position(offsets, "its offsets are in an open transaction" if answer.unstable else "")

@@ -1,6 +1,6 @@
 """Finds the id that the samples of an input and an output share, and counts the outputs of each input by it."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from statistics import median
 from typing import NamedTuple
@@ -96,7 +96,7 @@ def count_outputs(
         for event in inputs.events
         if event.is_passed and event.offset >= starts.get(event.key, 0)
     ]
-    given_counts = inputs.ids.get(by.input, {})
+    given_counts = inputs.ids.get(by.input, Counter())
     ratios = [
         len(by_id.get(value := event.ids.get(by.input), ())) / given_counts.get(value or 0, 1)
         for event in decided

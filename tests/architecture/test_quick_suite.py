@@ -16,6 +16,7 @@ COMMANDS = {
     "blocked": "broker.test_blocked",
     "collect": "collect.test_collector",
     "fetch": "jobs.test_next_steps",
+    "init": "declaring.test_init",
     "mirror": "mirror.test_mirror_command",
     "notebooks": "notebooks.test_ipynb",
     "publish": "publishing.test_rows",

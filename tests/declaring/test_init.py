@@ -16,7 +16,7 @@ from tests.applications.test_declarations import load_text
 from tests.declaring.shop import ODD_GROUP, PLACED, SECRET, write_shop
 from tests.spark.audits import list_findings, run_audit
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.spark
 
 
 @pytest.fixture(scope="module")
@@ -102,6 +102,7 @@ def test_the_name_of_a_group_stays_text(draft):
     assert "\x1b" not in draft
 
 
+@pytest.mark.slow
 def test_the_unchanged_draft_passes_and_compares_records(spark, root, draft, tmp_path):
     applications = load_text(tmp_path, draft).applications
     result = run_audit(spark, root / "logs", tmp_path / "output", applications=applications)
@@ -119,6 +120,7 @@ def test_the_unchanged_draft_passes_and_compares_records(spark, root, draft, tmp
     assert read_entries(text).keys() == read_entries(draft).keys() - {"copier"}
 
 
+@pytest.mark.slow
 @pytest.mark.full
 def test_a_suspected_fault_of_a_real_service_is_proven(spark, tmp_path):
     draft = run_init("--input", SAMPLES["services"], "--topics", "billing-*,payouts-*")

@@ -276,7 +276,7 @@ symptoms:
       - '(acked|acknowledged) (sends?|$record)( \w+)? $lost'
       - '$lost (acked|acknowledged) (sends?|$record)'
     words: acknowledg acked outbox callback succe
-    replaces: [missing records, rows missing in a table]
+    replaces: [missing records, rows missing in a table, rows that never reached the topic]
     meaning: A producer counts a record as sent, but the topic does not hold it. Kafka's logs alone often cannot show
       that, because other records take the same offsets.
     causes:
