@@ -43,11 +43,12 @@ def run(config: Config, spark: Sequence[str]) -> int:
     with job.allow_closed_pipe():
         print("\n".join(format_draft(draft, has_databases=bool(config.databases))).rstrip())
     ready_count = sum(entry.is_ready for entry in draft.entries)
-    open_count = len(draft.entries) - ready_count
     text = f"the draft declares {format_count(ready_count, 'pipeline')}."
-    if open_count:
-        entries = format_count(open_count, "further entry", "further entries")
-        text += f" {entries} {plural(open_count, 'needs', 'need')} your answer."
+    if open_count := sum(entry.has_question for entry in draft.entries):
+        entries = format_count(open_count, "entry", "entries")
+        text += f" {entries} {plural(open_count, 'has', 'have')} a question for you."
+    if draft.gap:
+        print_message("warning", f"the draft may lack entries, or be wrong, because {draft.gap}.")
     print_message("note", f"{text} Nothing was checked yet.")
     return 0
 
@@ -65,6 +66,7 @@ def _leave_out_declarations(config: Config, output: str) -> Config:
     changes = {
         "output": output,
         "cluster": cluster,
+        "audit_scope": None if config.inputs else config.audit_scope,  # A copy has its own.
         "gate": Gate(),
         "selection": Selection(topics=topics),
     }
@@ -91,4 +93,5 @@ def draft_from_run(stored: show.StoredRun, config: Config) -> SettingsDraft:
     ]
     reader = TopicReader(config, summary["cluster_id"], logs)
     finder = OutputFinder(reader, groups, {log.topic for log in logs})
-    return draft_entries(finder, groups, config, copy.end_ms)
+    gap = next((doubt.message for doubt in copy.doubts), None)
+    return draft_entries(finder, groups, config, copy.end_ms)._replace(gap=gap)

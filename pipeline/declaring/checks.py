@@ -241,11 +241,12 @@ class DeclarationCheck:
                 if all(_read_part(payload, part) is None for payload in payloads):
                     text = f"{setting} finds no {part} in {sampled}. Check its name"
                     yield Check(Status.UNSURE, text)
+                else:
+                    yield Check(Status.OK, f"{setting} finds {part} in {topic}")
 
     def _look_up(self, ids: Ids) -> Check:
         """Compares the first part of each id as a text, which is enough to notice a wrong column."""
-        values = [bytearray(value) for value in {parts[0] for parts in ids}]
-        is_wanted = F.col("id0").cast("string").cast("binary").isin(values)
+        is_wanted = tables.has_text("id0", {parts[0] for parts in ids})
         is_shared = False
         for location, rows in self._rows:
             with tables.explain_failure(location):
@@ -272,6 +273,6 @@ def _read_ids(payloads: Sequence[Payload], identity: str) -> tuple[Ids, str]:
 
 def _judge_match(other_side: str, id_count: int, *, is_shared: bool) -> Check:
     if is_shared:
-        return Check(Status.OK, f"such ids are in {other_side} too")
+        return Check(Status.OK, f"some of these ids are in {other_side} too")
     text = f"none of these {id_count:,} ids was found in {other_side}. Check that by names the same id on both sides"
     return Check(Status.UNSURE, text)

@@ -36,10 +36,11 @@ gate:
 
 
 class SettingsDraft(NamedTuple):
-    """`problems` says by topic why its records could not be read or decoded."""
+    """`problems` says by topic why its records cannot be read. `gap` is what the audit could not check."""
 
     entries: Sequence[Entry]
     problems: Mapping[str, str]
+    gap: str | None = None
 
 
 def draft_entries(
@@ -55,11 +56,13 @@ def draft_entries(
             continue
         found = finder.find(group)
         if group.name not in declared:
-            entries += draft_group(found, end_ms)
+            entries += draft_group(found, finder.writers, end_ms)
         written.update(topic for link in found.links for topic in link.outputs.topics)
         producers |= {sample.topics[0]: draft_producer(sample) for sample in found.inputs}
     entries.sort(key=lambda entry: not entry.is_ready)
-    entries += [producers[topic] for topic in sorted(producers.keys() - written - finder.written)]
+    entries += [
+        producers[topic] for topic in sorted(producers.keys() - written - finder.writers.keys())
+    ]
     return SettingsDraft(entries, finder.problems)
 
 
@@ -70,6 +73,9 @@ def format_draft(draft: SettingsDraft, *, has_databases: bool) -> Iterator[str]:
         "remove the # before its lines, and replace each <...>. Then check the file with the command doctor. "
         f"See {cite_page('guides/declared-applications.md')}."
     )
+    if draft.gap:
+        yield ""
+        yield from _format_comment(f"The draft may lack entries, or be wrong, because {draft.gap}.")
     yield from _format_problems(draft.problems)
     yield ""
     yield "applications:"

@@ -19,7 +19,7 @@ from schemas.gold import Effect
 
 _MIN_DECIDED = 10
 _MAX_PAUSE_MS: int = DeclaredApplication.model_fields["max_delay"].default
-_SAME = "To compare amounts too, add a line such as same: [value.amount]."
+_SAME = "To compare amounts too, add a line such as same: [value.FIELD]."
 
 
 class Entry(NamedTuple):
@@ -29,12 +29,19 @@ class Entry(NamedTuple):
     settings: Mapping[str, object]
     is_ready: bool = False
 
+    @property
+    def has_question(self) -> bool:
+        return any("?" in comment for comment in self.comments)
 
-def draft_group(found: GroupOutputs, end_ms: int) -> Iterator[Entry]:
-    """`end_ms` is the time of the copy."""
+
+def draft_group(
+    found: GroupOutputs, writers: Mapping[str, Sequence[str]], end_ms: int
+) -> Iterator[Entry]:
+    """`writers` has the groups that are known to write each topic. `end_ms` is the time of the copy."""
     group = found.group
     for link in found.links:
-        yield _draft_pipeline(group, link, end_ms)
+        names = {name for topic in link.outputs.topics for name in writers.get(topic, ())}
+        yield _draft_pipeline(group, link, sorted(names - {group.name}), end_ms)
     for output in found.unlinked:
         text = (
             f"{group.name} writes {output.topics[0]}, but no field, key or header is unique in "
@@ -57,7 +64,8 @@ def draft_producer(sample: Sample) -> Entry:
     (topic,) = sample.topics
     text = (
         f"Does an outbox table hold what is sent to {topic}? Then name it, its column with the id, and its column "
-        "with the time. If its relay may send a row twice, add delivery: at_least_once."
+        "with the time. If its relay may send a row twice, add delivery: at_least_once. The producer can have any "
+        "name."
     )
     settings = {
         "producer": f"{topic}-producer",
@@ -101,10 +109,10 @@ def _draft_table(group: Group, sample: Sample, candidates: Sequence[str]) -> Ent
     return Entry([text], settings)
 
 
-def _draft_pipeline(group: Group, link: Link, end_ms: int) -> Entry:
+def _draft_pipeline(group: Group, link: Link, other_writers: Sequence[str], end_ms: int) -> Entry:
     comments = list(_describe_link(group, link))
     least, least_comment = _choose_least(group, link)
-    most, most_comment = _choose_most(group, link)
+    most, most_comment = _choose_most(group, link, other_writers)
     comments += filter(None, [least_comment, most_comment])
     if not (least_comment or most_comment):
         inputs = format_count(len(link.counts.decided), "sampled input")
@@ -123,20 +131,30 @@ def _draft_pipeline(group: Group, link: Link, end_ms: int) -> Entry:
         settings["outputs_per_input"] = {"min": 1} if least else PLACEHOLDERS["outputs_per_input"]
     else:
         settings["outputs_per_input"] = 1 if least else {"min": 0, "max": 1}
-    pause = _describe_pause(group, link, end_ms)
-    return Entry([*comments, *filter(None, [pause])], settings, bool(least or most) and not pause)
+    doubts = list(filter(None, [_describe_pause(group, link, end_ms)]))
+    if link.is_by_counter and link.counts.stray_count and most is None:
+        doubts.append("Is by the same id on both sides? Two counters can overlap by chance.")
+    return Entry([*comments, *doubts], settings, bool(least or most) and not doubts)
 
 
 def _describe_link(group: Group, link: Link) -> Iterator[str]:
     if not group.outputs:
         yield (
-            f"No transaction shows what {group.name} writes, but {link.outputs.topics[0]} has the ids of its input. "
+            f"The logs that were read do not show what {group.name} writes, but {link.outputs.topics[0]} has the ids of its input. "
             "Is that its output? If it may write a record twice, add delivery: at_least_once."
         )
     if link.outputs.topics[1:]:
         yield "These outputs divide the input. If one holds dead letters, move it to dead_letters."
-    if link.filter:
-        yield f"Only the kinds of events that where selects by {link.filter.part} get an output."
+    if link.rival_kinds:
+        yield (
+            f"Which kind of event gives the output? The ids also fit {join_some(link.rival_kinds)}, so check the "
+            "setting where."
+        )
+    elif link.filter:
+        yield (
+            f"No sampled input with another {link.filter.part} has an output. Does it drop those on purpose? If not, "
+            "they are lost, so remove the setting where."
+        )
 
 
 def _name_suspicion(finding: Finding) -> str:
@@ -156,15 +174,21 @@ def _choose_least(group: Group, link: Link) -> tuple[int, str]:
     # If more is missing than the audit suspects, the application may filter too.
     if missing_count <= group.suspected_loss_count:
         return 1, f"{text} {_name_suspicion(group.list_suspicions(Effect.LOST)[0])}"
+    question, remedy = ("filter more", "extend") if link.filter else ("filter", "add")
     return 0, (
-        f"{text} Does it filter? If not, these are lost, so set outputs_per_input: 1. If it does, add where as "
-        "well. Until then, the audit cannot find a loss."
+        f"{text} Does it {question}? If not, they are lost. If it does, {remedy} the setting where. Then set "
+        "outputs_per_input: 1. Until then, the audit cannot find a loss."
     )
 
 
-def _choose_most(group: Group, link: Link) -> tuple[int | None, str]:
+def _choose_most(group: Group, link: Link, other_writers: Sequence[str]) -> tuple[int | None, str]:
     counts = link.counts
     inputs = format_count(len(counts.decided), "sampled input")
+    if other_writers:
+        return None, (
+            f"Its output also has records of {join_some(other_writers)}. Have you declared each writer? Then set "
+            "outputs_per_input: 1. Without a max, the audit cannot find a repeat."
+        )
     if counts.stray_count:
         outputs = format_count(counts.stray_count, "sampled output")
         text = f"{outputs} {plural(counts.stray_count, 'has', 'have')} no input."

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from pipeline.declaring.groups import Group
 from pipeline.declaring.links import MIN_EVENTS, OutputCounts, count_outputs, find_id
-from pipeline.declaring.samples import Event, Sample
+from pipeline.declaring.samples import UNNAMED_KIND, Event, Sample
 from pipeline.settings.applications import EventId
 
 _MAX_KINDS = 8
@@ -30,7 +30,7 @@ class Filter(NamedTuple):
         """Names and kinds hold no quotes, because `samples.py` keeps no others."""
         place, _, name = self.part.partition(".")
         if place == "header":
-            value = f"string(get(filter(headers, h -> h.key = '{name}'), 0).value)"
+            value = f"string(try_element_at(filter(headers, h -> h.key = '{name}'), -1).value)"
         else:
             value = f"get_json_object(string(value), '$.{name}')"
         words = [f"'{kind}'" for kind in sorted(filter(None, self.kinds))]
@@ -42,13 +42,18 @@ class Filter(NamedTuple):
 
 
 class Link(NamedTuple):
-    """An input and an output with their id. `counts` is of the input that `filter` keeps."""
+    """An input and an output with their id. `counts` is of the input that `filter` keeps, and `rival_kinds` fit as well."""
 
     inputs: Sample
     outputs: Sample
     by: EventId
     filter: Filter | None
     counts: OutputCounts
+    rival_kinds: Sequence[str] = ()
+
+    @property
+    def is_by_counter(self) -> bool:
+        return self.by.input in self.inputs.counters
 
 
 def find_link(group: Group, inputs: Sample, outputs: Sample) -> Link | None:
@@ -72,23 +77,34 @@ def find_link(group: Group, inputs: Sample, outputs: Sample) -> Link | None:
         for kept in _list_single_kinds(inputs)
         if (by := find_id(kept.apply(inputs), outputs))
     ]
-    return min(
-        links,
-        key=lambda own: (own.counts.delay_ms < 0, len(own.counts.missing) + own.counts.stray_count),
-        default=None,
-    )
+    return _choose_kind(links) if links else None
+
+
+def _choose_kind(links: Sequence[Link]) -> Link:
+    """If each order has two kinds of events, both fit. The last one before the output is more likely."""
+
+    def rank(link: Link) -> tuple[bool, int]:
+        return link.counts.delay_ms < 0, len(link.counts.missing) + link.counts.stray_count
+
+    best = min(links, key=lambda link: (rank(link), abs(link.counts.delay_ms)))
+    assert best.filter
+    rivals = [
+        kind
+        for link in links
+        if link.filter and link.filter.part == best.filter.part and rank(link) == rank(best)
+        for kind in link.filter.kinds - best.filter.kinds
+        if kind
+    ]
+    return best._replace(rival_kinds=rivals)
 
 
 def _list_kind_fields(sample: Sample) -> Iterator[tuple[str, Counter[str | None]]]:
-    """Yields the parts that `where` can read and that have only a few words as values, fields before headers."""
+    """Yields the parts that `where` can read and that have only a few values, fields before headers."""
     parts = {part for event in sample.events for part in event.kinds}
     for part in sorted(parts, reverse=True):
         if part.startswith("header.") or (part.startswith("value.") and sample.is_plain_json):
             counts = Counter(event.kinds.get(part) for event in sample.events)
-            has_only_words = (
-                sample.ids.get(part, Counter()).total() == counts.total() - counts[None]
-            )
-            if has_only_words and 1 < len(counts) <= _MAX_KINDS:
+            if 1 < len(counts) <= _MAX_KINDS:
                 yield part, counts
 
 
@@ -109,7 +125,8 @@ def _separate(inputs: Sample, counts: OutputCounts) -> Filter | None:
     ]
     best = max(filters, key=lambda kept: _count_dropped(kept, counts.missing), default=None)
     needed_count = max(MIN_EVENTS, _EXPLAINED_SHARE * len(missing))
-    if best and best.kinds and _count_dropped(best, counts.missing) >= needed_count:
+    can_be_written = best and best.kinds and UNNAMED_KIND not in best.kinds
+    if best and can_be_written and _count_dropped(best, counts.missing) >= needed_count:
         return best
     return None
 

@@ -67,6 +67,7 @@ def find_id(inputs: Sample, outputs: Sample) -> EventId | None:
                     is_named_like_id(given),
                     shared_count,
                     own.total() + other.total(),
+                    "." in given and given not in inputs.counters,
                     given == delivered,
                     _rank_name(given),
                     _rank_name(delivered),

@@ -1,6 +1,6 @@
 """Finds the topics that a group writes: by its transactions, or else by the ids that they share with its input."""
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
 from typing import NamedTuple
@@ -38,17 +38,21 @@ class OutputFinder:
 
     Attributes:
         problems: Why a topic that was sampled cannot be read, or decoded.
+        writers: The groups whose transactions write each topic.
     """
 
     def __init__(self, reader: TopicReader, groups: Sequence[Group], topics: Iterable[str]) -> None:
         self.problems: dict[str, str] = {}
-        self.written = {topic for group in groups for topic in group.outputs}
+        self.writers: dict[str, list[str]] = {}
+        self._plain_readers: dict[str, list[str]] = defaultdict(list)
+        for group in groups:
+            for topic in group.outputs:
+                self.writers.setdefault(topic, []).append(group.name)
+            for topic in () if group.outputs else group.inputs:
+                self._plain_readers[topic].append(group.name)
         self._reader = reader
         self._candidates = sorted(
-            topic for topic in topics if topic not in self.written and not is_changelog(topic)
-        )
-        self._plain_reader_counts = Counter(
-            topic for group in groups if not group.outputs for topic in group.inputs
+            topic for topic in topics if topic not in self.writers and not is_changelog(topic)
         )
         self._sample_candidate = cache(self._sample_output)
 
@@ -68,20 +72,27 @@ class OutputFinder:
         return GroupOutputs(group, inputs, _add_up_outputs(group, links), unlinked, ())
 
     def _guess(self, group: Group, inputs: Sequence[Sample]) -> GroupOutputs:
-        """Any reader of the input may have written a topic with its ids. So its name must fit, or there is no other."""
+        """Looks among the topics that no transaction of a group writes, first among those that are named like it."""
         read = {key.topic for key in group.positions}
         others = [topic for topic in self._candidates if topic not in read]
         named = [topic for topic in others if _list_stems(topic) & _list_stems(group.name)]
         links = [link for link in self._link_all(group, inputs, named) if link.counts.delay_ms >= 0]
-        is_certain = True
+        is_chance = False
         if not links and len(others) <= _MAX_CANDIDATES:
-            links = [
-                own for own in self._link_all(group, inputs, others) if own.counts.delay_ms > 0
-            ]
-            is_certain = all(self._plain_reader_counts[topic] == 1 for topic in group.inputs)
-        if is_certain and len(links) == 1:
+            links = self._link_all(group, inputs, others)
+            links = [link for link in links if link.counts.delay_ms > 0]
+            is_chance = any(link.is_by_counter for link in links)
+        topics = [link.outputs.topics[0] for link in links]
+        if len(topics) == 1 and not is_chance and self._is_likely_writer(group, topics[0]):
             return GroupOutputs(group, inputs, links, (), ())
-        return GroupOutputs(group, inputs, (), (), [link.outputs.topics[0] for link in links])
+        return GroupOutputs(group, inputs, (), (), topics)
+
+    def _is_likely_writer(self, group: Group, topic: str) -> bool:
+        """Any reader of the input may have written a topic with its ids. The input's own name tells none apart."""
+        readers = {name for own in group.inputs for name in self._plain_readers[own]}
+        stems = _list_stems(topic).difference(*map(_list_stems, group.inputs))
+        fitting = {name for name in readers if stems & _list_stems(name)}
+        return (fitting or readers) == {group.name}
 
     def _link_all(
         self, group: Group, inputs: Sequence[Sample], topics: Sequence[str]

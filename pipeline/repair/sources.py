@@ -106,7 +106,7 @@ def open_copy(
         )
         if not replica.has_payloads and log.topic not in INTERNAL_TOPICS:
             raise UsageError(
-                f"the copy of {log} has no payloads. Pass bootstrap_servers, or the path of a copy with payloads."
+                f"the copy of {log} has no payloads. Use the running cluster, or a copy with payloads."
             )
         parts = sorted(tasks[replica.replica_id], key=attrgetter("base_offset", "start"))
         cleaned_below = find_cleaned_below(plan.log_dir_by_path[replica.log_dir_path], replica)

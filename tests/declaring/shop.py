@@ -74,6 +74,24 @@ def write_shop(root):
             for side in (0, 1)
         ],
     )
+    patients = [*make_records(range(20), patient=SECRET), *make_records(range(20, 40), patient="b")]
+    relay(broker, "clinic", patients, patients[:20])
+    untyped = make_records(range(50, 70), type="")
+    relay(broker, "lenient", wanted + unwanted + untyped, wanted + untyped)
+    counted = [
+        [Rec(None, encode(id=number + shift, order_ref=f"R{number}")) for number in range(3_000)]
+        for shift in (0, 500)
+    ]
+    relay(broker, "counter", *counted)
+    relay(broker, "joint", records, records)
+    broker.append(("others", 0), records)
+    Producer(broker, "second").transact(
+        {("joint-out", 0): make_records(["other"])}, "second", {("others", 0): 40}
+    )
+    twice = [
+        make_event(number, kind) for kind in ("OrderPlaced", "OrderPaid") for number in numbers
+    ]
+    relay(broker, "either", twice, [Rec(f"ORD-{number}".encode()) for number in numbers])
     busy = make_records(range(9_000))
     relay(broker, "busy", busy, busy)
     stopped = make_records(range(100, 140))
@@ -86,6 +104,13 @@ def write_shop(root):
     broker.append(("mails", 0), mails)
     broker.commit("mail-service", {("letters", 0): len(mails)})
     broker.commit("watcher", {("letters", 0): len(mails)})
+
+    visits = make_records(range(30_000, 30_040))
+    broker.append(("visits", 0), visits)
+    broker.now_ms += 1_000
+    broker.append(("visits-enriched", 0), visits)
+    for group in ("enricher", "visits-archive"):
+        broker.commit(group, {("visits", 0): len(visits)})
 
     broker.now_ms += 3_600_000
     Producer(broker, "clock").transact({("clock", 0): 1})

@@ -150,7 +150,7 @@ def doctor(capsys, root, *applications, **others):
 
 def test_doctor_accepts_right_declarations(capsys, root):
     code, text = doctor(capsys, root, PRODUCER, PAYER, LEDGER)
-    assert (code, text.count("such ids are in")) == (0, 3), text
+    assert (code, text.count("of these ids are in")) == (0, 3), text
     assert "where selects 39 of 49 records" in text
 
 

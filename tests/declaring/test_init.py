@@ -52,6 +52,9 @@ def read_comment(draft, group):
         ("chooser", 1, "value.type"),
         ("mail-service", 1, "Is that its output?"),
         ("sieve", {"min": 0, "max": 1}, "3 of 40 sampled inputs have no output. Does it filter?"),
+        ("clinic", {"min": 0, "max": 1}, "20 of 40"),
+        ("lenient", {"min": 0, "max": 1}, "20 of 60"),
+        ("joint", {"min": 1}, "also has records of second"),
         ("splitter", {"min": 1}, "40 of 40 sampled inputs have several outputs"),
         ("ticker", {"min": 1}, "1 sampled output has no input"),
     ],
@@ -60,6 +63,14 @@ def test_it_declares_one_output_only_where_the_sample_shows_that(draft, group, r
     entry = read_entries(draft)[group]
     assert (entry["by"], entry["outputs_per_input"]) == ("value.id", ratio)
     assert comment in read_comment(draft, group)
+
+
+def test_a_text_is_a_better_id_than_two_counters_that_overlap(draft):
+    assert read_entries(draft)["counter"]["by"] == "value.order_ref"
+
+
+def test_it_asks_if_two_kinds_of_events_fit(draft):
+    assert "The ids also fit OrderPaid" in read_comment(draft, "either")
 
 
 def test_a_nested_id_may_be_unique_only_within_one_kind_of_event(draft):
@@ -74,6 +85,7 @@ def test_a_nested_id_may_be_unique_only_within_one_kind_of_event(draft):
     [
         ("ledger", "Does it write a table?"),
         ("watcher", "The same ids are in mails"),
+        ("visits-archive", "The same ids are in visits-enriched"),
         ("stopped", "Should stopped be running?"),
         ("binary", "Which id do they share?"),
     ],

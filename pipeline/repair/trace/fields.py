@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F
 
 from pipeline.applications.by_id.obstacles import NotComparable
 from pipeline.applications.by_id.read.payloads.field_hashes import name_field_column
@@ -76,6 +75,7 @@ def _open(
 def _read_ids(entry: DeclaredApplication, rows: DataFrame, wanted: EventKey) -> list[EventKey]:
     assert entry.by
     columns = [f"id{number}" for number in range(entry.by.input.count(",") + 1)]
-    value = F.col(name_field_column(0)).cast("string").cast("binary")
-    found = rows.where(value == F.lit(bytearray(wanted[0]))).select(columns).dropna().distinct()
+    found = (
+        rows.where(lake.has_text(name_field_column(0), wanted)).select(columns).dropna().distinct()
+    )
     return [format_row(row, entry.by.input) for row in found.orderBy(*columns).take(MAX_COPIES)]

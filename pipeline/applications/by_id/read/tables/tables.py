@@ -4,7 +4,7 @@ No message holds a value of the table, because a column that was named by mistak
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import NamedTuple
@@ -57,7 +57,7 @@ _CSV_HINT = (
 _OF_DATABASE = {
     "FAILED_JDBC.CONNECTION": "Its database is down, or refuses the login. Check its url, its user and its password",
     "CANNOT_LOAD_CATALOG.PLUGIN_CLASS_NOT_FOUND": "Spark lacks a class. For a database, check its driver and its jar",
-    "REQUIRES_SINGLE_PART_NAMESPACE": "Name its database in the setting databases, and give that file with --conf",
+    "REQUIRES_SINGLE_PART_NAMESPACE": "Add --conf with a file whose setting databases names its database",
 }
 """The advice for some of Spark's error conditions."""
 _BLANKS = " \t\r\n\xa0"
@@ -446,6 +446,14 @@ def list_extents(partitions: Sequence[Row]) -> dict[Partition, Extent]:
 def hash_kafka_key(hash_key: bytes, column: str = "key") -> Column:
     """A number in a table is the same key as its digits in a record."""
     return F.unhex(F.sha2(F.concat(F.lit(hash_key.hex()), F.col(column).cast("string")), 256))
+
+
+def has_text(column: str, texts: Iterable[bytes]) -> Column:
+    """Whether a column, written as text, is one of these.
+
+    A database may refuse the cast. Spark keeps it to itself, because it hands no `hex` to a database.
+    """
+    return F.hex(F.col(column).cast("string")).isin([text.hex().upper() for text in texts])
 
 
 def name_together(tables: Sequence[OpenedTable]) -> Location:
