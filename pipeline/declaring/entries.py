@@ -140,8 +140,8 @@ def _draft_pipeline(group: Group, link: Link, other_writers: Sequence[str], end_
 def _describe_link(group: Group, link: Link) -> Iterator[str]:
     if not group.outputs:
         yield (
-            f"The logs that were read do not show what {group.name} writes, but {link.outputs.topics[0]} has the ids of its input. "
-            "Is that its output? If it may write a record twice, add delivery: at_least_once."
+            f"The logs that were read do not show what {group.name} writes, but {link.outputs.topics[0]} has the "
+            "ids of its input. Is that its output? If it may write a record twice, add delivery: at_least_once."
         )
     if link.outputs.topics[1:]:
         yield "These outputs divide the input. If one holds dead letters, move it to dead_letters."

@@ -42,7 +42,10 @@ class Filter(NamedTuple):
 
 
 class Link(NamedTuple):
-    """An input and an output with their id. `counts` is of the input that `filter` keeps, and `rival_kinds` fit as well."""
+    """An input and an output with their id. `counts` is of the input that `filter` keeps.
+
+    The ids fit the events of `rival_kinds` just as well.
+    """
 
     inputs: Sample
     outputs: Sample
