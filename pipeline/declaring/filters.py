@@ -89,7 +89,10 @@ def _choose_kind(links: Sequence[Link]) -> Link:
     def rank(link: Link) -> tuple[bool, int]:
         return link.counts.delay_ms < 0, len(link.counts.missing) + link.counts.stray_count
 
-    best = min(links, key=lambda link: (rank(link), abs(link.counts.delay_ms)))
+    def find_distance(link: Link) -> tuple[float, int]:
+        return abs(link.counts.delay_ms), -sum(event.offset for event in link.counts.decided)
+
+    best = min(links, key=lambda link: (rank(link), find_distance(link)))
     assert best.filter
     rivals = [
         kind

@@ -21,6 +21,7 @@ from pipeline.wire.log_dir import partition_for
 from schemas.codes import OFFSETS_TOPIC
 
 _DEFAULT_OFFSETS_PARTITIONS = 50
+_COMMIT_OFFSETS = 100_000
 
 
 class Position(NamedTuple):
@@ -72,7 +73,9 @@ def _read_commits(
     offsets: dict[str, dict[Partition, int]] = defaultdict(dict)
     stretches = []
     if wanted:
-        stretches = TopicReader(config, UNKNOWN_CLUSTER, wanted).read_output(OFFSETS_TOPIC)
+        stretches = TopicReader(config, UNKNOWN_CLUSTER, wanted).read_output(
+            OFFSETS_TOPIC, _COMMIT_OFFSETS
+        )
     for record in (record for stretch in stretches for record in stretch.records):
         try:
             entry = group_offsets.decode(record["key"], record["value"])

@@ -64,12 +64,12 @@ class TopicReader:
         middles = {log: positions[Partition(topic, log.partition)] for log in logs}
         return self._read(middles, INPUT_OFFSETS)
 
-    def read_output(self, topic: str) -> list[Stretch]:
+    def read_output(self, topic: str, offset_count: int = OUTPUT_OFFSETS) -> list[Stretch]:
         """Reads around the ends. Raises `AuditError`."""
         middles = {
             log: log.log_end_offset or _find_end(self._opened[log]) for log in self._logs[topic]
         }
-        return self._read(middles, OUTPUT_OFFSETS)
+        return self._read(middles, offset_count)
 
     def _read(self, middles: Mapping[AuditedLog, int], offset_count: int) -> list[Stretch]:
         share_count = min(max(len(middles), 1), _MAX_SHARES)

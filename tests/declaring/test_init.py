@@ -70,7 +70,7 @@ def test_a_text_is_a_better_id_than_two_counters_that_overlap(draft):
 
 
 def test_it_asks_if_two_kinds_of_events_fit(draft):
-    assert "The ids also fit OrderPaid" in read_comment(draft, "either")
+    assert "The ids also fit OrderPlaced" in read_comment(draft, "either")
 
 
 def test_a_nested_id_may_be_unique_only_within_one_kind_of_event(draft):
