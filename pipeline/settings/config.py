@@ -270,7 +270,7 @@ def load(
 
 
 def _anchor_paths(values: object, keys: tuple[str, ...], folder: Path) -> None:
-    """Lets the relative paths of a setting start at the folder of the settings."""
+    """Lets the relative paths of a setting start at the folder of the settings. A Delta table there needs no `/`."""
     for entry in values if isinstance(values, list) else [values]:
         if not isinstance(entry, dict):
             continue
@@ -283,6 +283,7 @@ def _anchor_paths(values: object, keys: tuple[str, ...], folder: Path) -> None:
                 continue
             is_address = parse_address(path).scheme
             is_in_catalog = keys[0] == "table" and "/" not in path
+            is_in_catalog &= not os.path.isdir(os.path.join(folder, path, "_delta_log"))
             if not (is_address or is_in_catalog):
                 entry[keys[0]] = os.path.join(folder, os.path.expanduser(path))
 

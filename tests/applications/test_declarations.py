@@ -283,3 +283,10 @@ def test_show_warns_of_a_member_that_rewinds(spark, tmp_path, capsys):
         answer = capsys.readouterr().out
         assert [pattern for pattern in step["says"] if not re.search(pattern, answer)] == []
         assert [pattern for pattern in step["never"] if re.search(pattern, answer)] == []
+
+
+def test_a_bare_name_is_the_delta_table_beside_the_settings_if_there_is_one(tmp_path):
+    text = "applications: [{group: sink, outputs: {table: ledger}, by: key, outputs_per_input: 1}]"
+    assert load_text(tmp_path, text).applications[0].output_name == "ledger"
+    (tmp_path / "ledger/_delta_log").mkdir(parents=True)
+    assert load_text(tmp_path, text).applications[0].output_name == str(tmp_path / "ledger")
