@@ -17,6 +17,7 @@ class IncidentKind(StrEnum):
     RESET = "reset"
     MOVED = "moved"
     PASSED_START = "passed_start"
+    JUMP = "jump"
     NO_COMMIT = "no_commit"
     STANDSTILL = "standstill"
     LOST_OWNERS = "lost_owners"
@@ -65,7 +66,8 @@ GROUP_INCIDENT = Table(
             "kind",
             "string",
             "reset: a negative offset was committed. moved: the offset grew while the members were away. "
-            "passed_start: a new owner went on from an offset that is now below the log start. no_commit: the "
+            "passed_start: a new owner went on from an offset that is now below the log start. jump: a new owner's "
+            "first commit moved much faster than the group had moved before. no_commit: the "
             "partition was assigned and had no offset. standstill: it kept its owner and its offset while the group "
             "went on. lost_owners: several new members got it, and left without moving its offset. halt: it has an "
             "owner, and no offset of the group moves any more. removed: the offset expired or was deleted, and the "
@@ -103,7 +105,8 @@ GROUP_INCIDENT = Table(
         Column(
             "advances",
             "array<struct<topic:string,partition:int,offset:long,time_ms:long>>",
-            "The last offsets of other partitions from which the owner went on, or else the rest of the group.",
+            "The last offsets of other partitions from which the owner went on, or else the rest of the group. For a "
+            "jump, those from which the group went on before the owner came.",
         ),
         Column(
             "pauses",

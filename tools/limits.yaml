@@ -48,7 +48,7 @@ Limit:
     remedy: Check that you have Describe on the group, and audit again.
   possible_skips:
     counts: Declared groups with a [`possible_skip`](../detectors/consumer_history.md)
-    unnoticed: Records that were deleted before the group read them
+    unnoticed: Records that were deleted or passed over before the group read them
     remedy: Audit every night, or give the consumer's log to `show --from`.
   without_idempotence:
     counts: Batches without a producer id

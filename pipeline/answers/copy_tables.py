@@ -4,7 +4,7 @@ import json
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import Any
 
 import pyarrow as pa
@@ -23,7 +23,7 @@ from pipeline.model.delivery import Delivery
 from pipeline.model.finding import INFO, Finding
 from pipeline.model.grouping import group_rows
 from pipeline.model.query import Span, build_row
-from pipeline.model.summary import PartialSummary
+from pipeline.model.summary import PartialSummary, parse_summary
 from pipeline.replay.application import IdentifiedApplication
 from pipeline.replay.coordinator.transaction_state import ONGOING
 from pipeline.replay.markers.labels import MarkerAlignment, TxnJudgement
@@ -34,6 +34,7 @@ from pipeline.report.words import Row
 from pipeline.storage.tables.history import TopicPartition
 from pipeline.storage.tables.run_tables import RunTables
 from pipeline.storage.tables.scan import Scan
+from pipeline.storage.tables.stored import read_completed_runs
 from schemas import bronze, silver
 from schemas.applications import GROUP_TOPIC
 from schemas.codes import OFFSETS_TOPIC, ControlType
@@ -145,6 +146,14 @@ class CopyTables:
         """Whether the run is an incremental audit that builds on earlier ones."""
         is_continued = any(row.previous_run_id for row in self._tables.history.progress.values())
         return is_continued or bool(self._tables.list_earlier_nights(bronze.BATCH))
+
+    def open_earlier_copies(self) -> Iterator[CopyTables]:
+        """Yields the copies that the kept runs before this one have read, the newest first."""
+        runs = read_completed_runs(self._tables.output)
+        earlier = list(takewhile(lambda row: row["run_id"] != self._tables.run_id, runs))
+        for row in reversed(earlier):
+            tables = self._tables.open_other(row["run_id"])
+            yield from open_copies(tables, parse_summary(row["summary"]), ())
 
     def get_kept_offset(self, key: TopicPartition) -> int:
         """Returns the offset below which the rows of a partition have expired, or 0."""

@@ -9,7 +9,9 @@ when it calls `initTransactions`, and an administrator's tool can send it too.
 * `id_reuse_race`: One id has at least `health.reuse_fences` fences within `health.reuse_window_ms`, as when two
   instances share the id. It is major and unproven if two Flink jobs seem to share a prefix, so that fenced records may
   be lost. For that, a subtask must commit a checkpoint's id again, and within that window either do so with a later
-  one, or go on and be fenced that often. Pooled ids do not show this.
+  one, or go on and be fenced that often. Pooled ids do not show this. It is also unproven if no transaction is
+  aborted, but members of a group take turns with the id: that often, a member returns to it with a new epoch, after
+  another member has committed other partitions with it.
 * `epoch_burn`: An id uses up epochs without running transactions in them. At the observed rate, it reaches the last
   epoch, 32767, within `health.forecast_days`.
 
@@ -23,8 +25,7 @@ Refuted by: Logs of the application that show one restart after another, and nev
 # Tests: `tests/detect/test_health_rules.py`, `tests/applications/by_count/test_shared_prefix.py`,
 # `tests/detect/test_plants.py`.
 
-from bisect import bisect_right
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -40,6 +41,8 @@ from pipeline.detect.common.detector import (
     Lifetime,
     Need,
 )
+from pipeline.detect.fences.epoch_bumps import BUMP, EpochBump, find_burst
+from pipeline.detect.fences.shared_id import SHARED_IDS, SharedId
 from pipeline.detect.fences.shared_prefix import SharedPrefix, find_shared_prefixes
 from pipeline.model.advice import Advice, Case, Step
 from pipeline.model.assumptions import Assumption
@@ -92,13 +95,12 @@ ID_REUSE_RACE = FindingClass(
     "id_reuse_race",
     (MINOR, MAJOR),
     PROVEN,
-    "InitProducerId requests aborted transactions of one id in quick succession, as when two instances share "
-    "the id.",
+    "InitProducerId requests fenced producers of one id in quick succession, as when two instances share the id.",
     rests_on=(Premise.PARTITION_NAME,),
     advice=Advice(
-        Step("Check whether two instances run with this transactional.id at the same time."),
+        Step("Check whether two instances or threads use this transactional.id at the same time."),
         Step(
-            "If they do, and they process different partitions, give each instance its own id, which stays the same "
+            "If they do, and they process different partitions, give each its own id, which stays the same "
             "after a restart. Keep an id that belongs to an input partition or a task: it has to move between "
             "instances, because that fences the former owner."
         ),
@@ -137,29 +139,16 @@ _EPOCHS_FOR_A_RATE = 100
 _NAMED_BUMPS = 5
 
 
-class _EpochBump(NamedTuple):
-    """A record in which the coordinator began a new epoch. These sort by their time."""
-
-    append_ms: int
-    offset: int
-    coordinator_partition: int
-    producer_id: int
-    producer_epoch: int
-
-
-_BUMP = "struct(append_ms, `offset`, coordinator_partition, producer_id, producer_epoch)"
-
-
 class _FencedId(NamedTuple):
     copy: int
     transactional_id: str
-    fences: list[_EpochBump]
+    fences: list[EpochBump]
 
 
 _FENCED_IDS = Query(
     _FencedId,
     f"""SELECT * FROM (
-        SELECT copy, transactional_id, sort_array(collect_list({_BUMP})) AS fences FROM {{coordinator_step}}
+        SELECT copy, transactional_id, sort_array(collect_list({BUMP})) AS fences FROM {{coordinator_step}}
         WHERE cause = 'fence' AND append_ms IS NOT NULL GROUP BY copy, transactional_id
     ) WHERE size(filter(fences, (fence, number) ->
         try_subtract(fence.append_ms, get(fences, try_cast(number - :storm_gaps AS int)).append_ms) <= :storm_ms
@@ -176,8 +165,8 @@ class _Burn(NamedTuple):
     copy: int
     transactional_id: str
     epoch_count: int
-    earliest: list[_EpochBump]
-    latest: _EpochBump
+    earliest: list[EpochBump]
+    latest: EpochBump
 
 
 _BURNS = Query(
@@ -185,7 +174,7 @@ _BURNS = Query(
     f"""SELECT * FROM (
         SELECT *, row_number() OVER (PARTITION BY copy, transactional_id ORDER BY latest DESC) AS age FROM (
             SELECT copy, transactional_id, sum(greatest(producer_epoch - previous_producer_epoch, 0)) AS epoch_count,
-                slice(sort_array(collect_list({_BUMP})), 1, {_NAMED_BUMPS}) AS earliest, max({_BUMP}) AS latest
+                slice(sort_array(collect_list({BUMP})), 1, {_NAMED_BUMPS}) AS earliest, max({BUMP}) AS latest
             FROM {{coordinator_step}}
             WHERE cause IN {format_list(NEW_EPOCH_CAUSES)} AND append_ms IS NOT NULL
                 -- One epoch for each transaction is intended under version 2, and if InitProducerId precedes each.
@@ -206,8 +195,12 @@ def find(facts: Facts) -> Iterator[Finding]:
     )
     if fence_count:
         yield from map(_describe_shared_prefix, find_shared_prefixes(facts))
-    if fence_count >= min(limits.storm_fences, limits.reuse_fences):
-        yield from _find_fenced_ids(facts)
+    has_fences = fence_count >= min(limits.storm_fences, limits.reuse_fences)
+    fenced = list(_find_fenced_ids(facts)) if has_fences else []
+    yield from fenced
+    if any(row.cause == "init_again" and row.step_count >= limits.reuse_fences for row in by_cause):
+        reported = {(row.copy, row.transactional_id) for row in fenced if row.is_of(ID_REUSE_RACE)}
+        yield from _find_shared_ids(facts, reported)
     if sum(totals.epoch_count for totals in by_cause) >= _EPOCHS_FOR_A_RATE:
         burns = list(facts.select(_BURNS))
         applications = select_applications(facts, burns)
@@ -280,7 +273,7 @@ def _find_storms(
 ) -> Iterator[Finding]:
     name = fenced.transactional_id
     call = f"An InitProducerId request for {name} in application {application}"
-    burst, rate = _find_burst(fenced.fences, limits.storm_window_ms)
+    burst, rate = find_burst(fenced.fences, limits.storm_window_ms)
     if len(burst) >= limits.storm_fences:
         yield _describe(
             fenced,
@@ -290,7 +283,7 @@ def _find_storms(
             title=f"Transactional id {name} was fenced {rate}",
             explanation=f"{call} aborted an open transaction {rate}. {_POSSIBLE_CAUSES}",
         )
-    burst, rate = _find_burst(fenced.fences, limits.reuse_window_ms)
+    burst, rate = find_burst(fenced.fences, limits.reuse_window_ms)
     if len(burst) >= limits.reuse_fences:
         yield _describe(
             fenced,
@@ -302,13 +295,27 @@ def _find_storms(
         )
 
 
-def _find_burst(fences: list[_EpochBump], window_ms: int) -> tuple[list[_EpochBump], str]:
-    """Returns the most fences that fit into one window, and their rate in words."""
-    times = [fence.append_ms for fence in fences]
-    windows = (range(first, bisect_right(times, ms + window_ms)) for first, ms in enumerate(times))
-    window = max(windows, key=len)
-    span = format_span(times[window[-1]] - times[window[0]])
-    return fences[window.start : window.stop], f"{format_count(len(window), 'time')} within {span}"
+def _find_shared_ids(
+    facts: Facts, reported: Collection[tuple[int, str | None]]
+) -> Iterator[Finding]:
+    limits = facts.config.health
+    for shared in facts.select(SHARED_IDS, return_count=limits.reuse_fences):
+        name = shared.transactional_id
+        burst, rate = find_burst(shared.returns, limits.reuse_window_ms)
+        if len(burst) < limits.reuse_fences or (shared.copy, name) in reported:
+            continue
+        finding = _describe(
+            shared,
+            burst,
+            burst[-1],
+            label=ID_REUSE_RACE.name,
+            title=f"Several members of group {shared.group_id} seem to share transactional id {name}",
+            explanation=f"The id commits in turn for the partitions of different members, and an InitProducerId "
+            f"request comes before each turn. A member that had already used the id came back to it {rate}. These "
+            "requests aborted no transaction. But each one fences the producer before it, which fails at its next "
+            "send.",
+        )
+        yield replace(finding, assumes=[Assumption.MEMBERS_KEEP_PRODUCERS])
 
 
 def _forecast_burn(
@@ -335,9 +342,9 @@ def _forecast_burn(
 
 
 def _describe(
-    subject: _FencedId | _Burn,
-    earliest: list[_EpochBump],
-    latest: _EpochBump,
+    subject: _FencedId | _Burn | SharedId,
+    earliest: list[EpochBump],
+    latest: EpochBump,
     *,
     label: str,
     title: str,

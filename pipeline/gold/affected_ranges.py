@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pipeline.applications.by_id import delivery
 from pipeline.applications.by_id.report.candidates import label_candidates
+from pipeline.applications.by_position.consumers.classes import POSSIBLE_SKIP
 from pipeline.gold.proofs.batches import ProducerRange
 from pipeline.gold.proofs.logs import PresentLogs
 from pipeline.model.advice import Advice
@@ -186,7 +187,7 @@ def to_range_rows(findings: Iterable[Finding], run_id: str) -> list[tuple[Any, .
 
 
 def list_possible_losses(tables: RunTables, findings: Sequence[Finding]) -> list[Finding]:
-    """Returns the current findings that are only info, but list records which a group may have lost."""
+    """Returns the current findings that are only info, but name records which a group may have lost."""
     notes = [
         finding
         for finding in findings
@@ -199,7 +200,8 @@ def list_possible_losses(tables: RunTables, findings: Sequence[Finding]) -> list
     return [
         finding
         for finding in load_ranges(tables.allow_lost(), notes)
-        if any(span.effect is gold.Effect.LOST for span in finding.ranges)
+        if finding.is_of(POSSIBLE_SKIP)
+        or any(span.effect is gold.Effect.LOST for span in finding.ranges)
     ]
 
 

@@ -150,6 +150,11 @@ class Assumption(Enum):
         "an application that wrote all of them again, as a single Flink job does when it recovers",
         "Look for failed commits in the jobs' logs.",
     )
+    MEMBERS_KEEP_PRODUCERS = Terms(
+        "Each member of the group keeps a producer of its own.",
+        "members that hand the id to each other, and close their producer before that",
+        "Look for fenced producers in the application's log.",
+    )
 
     # Dump texts
     TEXT_REACHES_END = Terms(

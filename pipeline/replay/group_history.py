@@ -11,6 +11,7 @@ Tests: `tests/replay/test_group_removals.py`, `tests/applications/by_position/te
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import NamedTuple
 
 from pipeline.replay.ownership import PartitionOwner
@@ -27,6 +28,9 @@ TopicPartition = tuple[str, int]
 STANDSTILL_MS = 60_000
 """Twice the longest usual interval between commits, which is that of Kafka Streams."""
 MIN_LOST_OWNERS = 3
+_MIN_JUMP = 100
+_JUMP_FACTOR = 5
+"""A jump is so many times as fast as the group has been at its best."""
 _KEPT_TURNS = 100
 KEPT_ADVANCES = 8
 _ADVANCE_SPACING_MS = 1_000
@@ -337,7 +341,10 @@ class HistoryReplay:
         group.protocol = owner.group_protocol or group.protocol
         if position.offset is not None and offset > position.offset and not is_reset:
             if position.committer != owner.owner_member_id and not is_transactional:
-                position.note(self._check_takeover(position, offset, owner, record_offset))
+                position.note(
+                    self._check_takeover(position, offset, owner, record_offset)
+                    or self._check_jump(group, position, offset, record_offset, time_ms)
+                )
             _note_advance(group, position, position.offset, time_ms)
         if position.offset is None:
             is_by_client = is_transactional or bool(group.members)
@@ -366,6 +373,28 @@ class HistoryReplay:
         if record_offset < self._whole_offset:
             return None
         return position.describe(kind)._replace(record_offset=record_offset)
+
+    def _check_jump(
+        self,
+        group: GroupHistory,
+        position: _Position,
+        offset: int,
+        record_offset: int,
+        time_ms: int,
+    ) -> Incident | None:
+        """Takes the first commit of a new owner. After a gap, it may not be the first."""
+        turn = position.turn
+        if turn is None or position.offset is None or position.record_offset < self._whole_offset:
+            return None
+        if position.committer is None or turn.start_ms < position.since_ms:
+            return None
+        advances = group.advances.get(position.topic, ())
+        earlier = tuple(advance for advance in advances if advance.time_ms < turn.start_ms)
+        if not is_jump(offset - position.offset, time_ms - turn.start_ms, earlier):
+            return None
+        return position.describe(IncidentKind.JUMP)._replace(
+            record_offset=record_offset, turns=(turn,), advances=earlier
+        )
 
     def _get_group(self, group_id: str) -> GroupHistory:
         if (group := self.groups.get(group_id)) is None:
@@ -418,6 +447,22 @@ class HistoryReplay:
         if incident.offset is None:
             return len(incident.turns) > 1 and incident.next_offset > log.start
         return incident.offset in log
+
+
+def measure_pace(advances: Sequence[Advance]) -> float:
+    """Returns the most offsets by which one partition moved in a millisecond, or 0 if these do not show it."""
+    by_partition = sorted(advances, key=lambda advance: (advance.partition, advance.time_ms))
+    paces = (
+        (later.offset - earlier.offset) / (later.time_ms - earlier.time_ms)
+        for earlier, later in pairwise(by_partition)
+        if earlier.partition == later.partition and earlier.time_ms < later.time_ms
+    )
+    return max(paces, default=0)
+
+
+def is_jump(count: int, span_ms: int, advances: Sequence[Advance]) -> bool:
+    """Whether a group that moved like this before can hardly have read so many records in so short a time."""
+    return count >= _MIN_JUMP and 0 < _JUMP_FACTOR * measure_pace(advances) * span_ms <= count
 
 
 def _get_position(

@@ -34,8 +34,8 @@ _TEXTS = {
     Limit.POSSIBLE_SKIPS: _Text(
         "possible skips of {}",
         "declared group",
-        "A new member went on from an offset that is deleted by now. The logs do not show whether it read those "
-        "records in time. See the findings of the class possible_skip.",
+        "A new member went on from an offset that is deleted by now, or jumped to the end of the log. The logs do "
+        "not show whether it read those records. See the findings of the class possible_skip.",
     ),
     Limit.STALE_REPLICAS: _Text(
         "newer records of {}",

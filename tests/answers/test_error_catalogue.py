@@ -47,6 +47,8 @@ DESCRIPTIONS = {
     "events are missing in our Delta table": "rows missing in a table",
     "duplicate rows after a restart": "rows doubled in a table",
     "lag grows on one partition": "growing lag",
+    "batch job never finishes on transactional topic": "job does not finish",
+    "consumer never reaches the end offset": "job does not finish",
     "records are lost or duplicated": None,
     "some offsets are missing": None,
     "it does not receive records sent overnight": None,

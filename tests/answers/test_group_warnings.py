@@ -106,6 +106,50 @@ def test_a_marker_that_ends_a_segment_can_stop_a_client(tmp_path):
     assert "2" in re.findall(r"\d+", step.text)
 
 
+@pytest.mark.parametrize(
+    ("offset", "label", "is_named"),
+    [
+        (1, "stuck_group", True),
+        (1, "stuck_partition", True),
+        (0, "stuck_group", False),
+        (1, "rebalance_loop", False),
+    ],
+)
+def test_a_group_that_is_stuck_at_a_marker_may_wait_for_it(tmp_path, offset, label, is_named):
+    rows = build_rows()
+    rows["committed_offset"][0]["committed_offset"] = offset
+    place = {"group_id": "billing", "topic": "orders", "partition": 0, "first_offset": offset}
+    finding = make_finding(code="consumer_history", severity="minor", **place, **{"class": label})
+    _, result = _ask(tmp_path, rows, "billing", [finding])
+    assert ("open:waits_for_every_offset" in list_codes(result)) == is_named
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("offset", "earlier_replica", "code"),
+    [
+        (1, {}, "deleted_markers"),
+        (0, {}, "below_start"),
+        (1, {"topic_id": "another"}, "below_start"),
+        (1, {"high_watermark": 1}, "below_start"),
+    ],
+)
+def test_an_earlier_run_shows_that_deleted_offsets_were_markers(
+    tmp_path, offset, earlier_replica, code
+):
+    """The run that has seen the offsets is not the previous one."""
+    rows = build_rows()
+    rows["committed_offset"][0]["committed_offset"] = offset
+    replica = rows["replica"][0] | {"topic_id": "same", "high_watermark": 2}
+    rows["replica"][0] = replica | earlier_replica
+    stored_output.write(tmp_path, rows, summary(run_id="first"), -1, "first")
+    rows["replica"][0] = replica | {"log_start_offset": 2}
+    rows["entry"] = [row for row in rows["entry"] if row["replica_id"] != replica["replica_id"]]
+    stored_output.write(tmp_path, rows, summary(run_id="second"), 0, "second")
+    _, result = _ask(tmp_path, rows, "billing")
+    assert result.facts[0].kind == code
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("question", ["orders-0", "orders", "billing"])
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from jobs import cli
 from pipeline.answers.copy_tables import open_copies
 from pipeline.answers.paste.events import read_paste
 from pipeline.answers.questions import answer, answer_timeouts, list_questions, read_text
-from pipeline.answers.texts.mentions import find_mentions
+from pipeline.answers.texts.mentions import find_mentions, list_possible_ids
 from pipeline.answers.texts.pasted import describe_pasted
 from pipeline.bronze.inputs.text_input import read_sections
 from pipeline.storage.tables.run_tables import RunTables
@@ -145,3 +145,13 @@ def test_an_audit_says_what_a_shortened_dump_shows(tmp_path):
     file.write_text(DATA + MARKER)
     ((_, detail, _),) = read_sections(str(file)).doubts
     assert all(fact in detail for fact in ("offset 21", "kafka-dump-log.sh"))
+
+
+@pytest.mark.parametrize(
+    ("name", "is_linked"),
+    [("pay-cca41f47-6b3a-4f5a-83b2-0b8da0807f33", True), ("pay", False)],
+)
+def test_a_client_id_leads_to_the_id_with_which_it_begins_only_by_a_uuid(name, is_linked):
+    paste = read_paste(f"{name}-thread-0#producer-24 - [thrd:main]: Fatal error: _FENCED")
+    known = list_possible_ids(paste) & {name}
+    assert find_mentions(paste, ids=known).list_subjects() == ([name] if is_linked else [])

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 from pipeline.detect import fencing_storm, id_hygiene, slow_transaction
+from pipeline.model.assumptions import Assumption
 from pipeline.replay.application import Framework, IdentifiedApplication, identify_application
 from pipeline.replay.coordinator.transaction_state import COMPLETE_COMMIT, EMPTY, ONGOING
 from pipeline.replay.coordinator_activity import measure_activity
@@ -33,6 +34,9 @@ STEP = {
     "copy": 0, "coordinator_partition": 3, "offset": 1, "append_ms": NOW, "producer_id": 7, "producer_epoch": 1,
     "previous_producer_epoch": 0, "transaction_version": 0, "transactional_id": "pay-0", "cause": "init_again",
     "previous_state": EMPTY,
+}  # fmt: skip
+COMMIT = {
+    "copy": 0, "offsets_partition": 3, "group_id": "pay", "topic": "orders", "producer_id": 7, "is_transactional": True,
 }  # fmt: skip
 LIMITS = Health(long_running_ms=60_000, unbounded_ids=3)
 
@@ -231,6 +235,40 @@ def fence_labels(count, gap_ms, fields):
 )
 def test_fences_and_unused_epochs(fence_labels, labels):
     assert fence_labels == labels
+
+
+@shared_fixture
+def findings_of_turns(turns, gap_ms, cause):
+    """Each turn has a new epoch, and is written as in `pipeline/detect/fences/shared_id.py`."""
+    steps, commits = [], []
+    for epoch, turn in enumerate(turns.split()):
+        step = {"offset": epoch, "append_ms": NOW + epoch * gap_ms, "producer_epoch": epoch}
+        steps.append(step | {"cause": cause})
+        for member, partition in zip(turn[::2], turn[1::2], strict=True):
+            owner = {"ownership": "owned", "owner_member_id": member, "partition": int(partition)}
+            commits.append(
+                COMMIT | owner | {"record_offset": len(commits), "producer_epoch": epoch}
+            )
+    return _find(fencing_storm, steps=steps, committed_offset=commits)
+
+
+@pytest.mark.parametrize(
+    ("turns", "gap_ms", "cause", "is_shared"),
+    [
+        ("A0 B1 A0 B1 A0", 1_000, "init_again", True),
+        ("A0 B1 A0 B1", 1_000, "init_again", False),
+        ("A0 B1 A0 B1 A0", 3_600_000, "init_again", False),
+        # A pool of producers serves all members, and under transaction version 2 each transaction has a new epoch.
+        ("A0 B1 A0 B1 A0", 1_000, "client_commit", False),
+        ("A0 A1 A0 A1 A0", 1_000, "init_again", False),
+        ("A0 B1 C0 D1 E0", 1_000, "init_again", False),
+        ("A0 B0 A0 B0 A0", 1_000, "init_again", False),
+        ("A0B1 C2D3 A0B1 C2D3 A0B1", 1_000, "init_again", False),
+    ],
+)
+def test_members_that_take_turns_with_an_id(findings_of_turns, is_shared):
+    found = [(finding.label, list(finding.assumes)) for finding in findings_of_turns]
+    assert found == ([("id_reuse_race", [Assumption.MEMBERS_KEEP_PRODUCERS])] if is_shared else [])
 
 
 NEW_IDS = [{"transactional_id": f"order-{number}"} for number in range(3)]

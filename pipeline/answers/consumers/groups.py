@@ -36,6 +36,7 @@ from pipeline.answers.consumers.offset_causes import (
     BELOW_START_CAUSES,
     BEYOND_END_CAUSES,
     SMALL_LAG_CAUSES,
+    STOP_AT_MARKER_CAUSES,
     WITHOUT_MEMBER_CAUSES,
     Commit,
     Lag,
@@ -43,6 +44,7 @@ from pipeline.answers.consumers.offset_causes import (
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import describe_counted_logs, describe_expired
 from pipeline.answers.logs.contents import Content, Contents, count_contents, describe_contents
+from pipeline.answers.logs.deleted_markers import select_only_markers
 from pipeline.answers.logs.partitions import (
     MAX_PARTITIONS,
     cite_finding,
@@ -65,8 +67,9 @@ from pipeline.applications.by_count.classes import FORMER_INPUT
 from pipeline.applications.by_position import spark_checkpoint
 from pipeline.applications.by_position.consumers.classes import (
     NO_COMMIT,
-    POSSIBLE_SKIP,
     SKIPPED,
+    STUCK_GROUP,
+    STUCK_PARTITION,
     WAIT_CLASSES,
 )
 from pipeline.applications.by_position.consumers.skips import divide_offsets
@@ -201,11 +204,10 @@ def _read_group(copy: CopyTables, name: str) -> _Group | None:
     positions = _locate(copy, commits)
     findings = [finding for finding in copy.findings if finding.group_id == name]
     former_topics = {finding.topic for finding in findings if finding.is_of(FORMER_INPUT)}
-    troubles = {
-        key: trouble
+    present = {
+        key: position
         for key, position in positions.items()
         if position.commit["topic"] not in former_topics
-        if (trouble := _check_position(copy, name, position))
     }
     return _Group(
         name=name,
@@ -213,7 +215,7 @@ def _read_group(copy: CopyTables, name: str) -> _Group | None:
         generations=generations,
         commits=commits,
         positions=positions,
-        troubles=troubles,
+        troubles=_check_positions(copy, name, present),
         former_topics=former_topics,
         outcome_counts=copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[name]),
         findings=findings,
@@ -237,6 +239,7 @@ def _check_group(copy: CopyTables, group: _Group) -> Iterator[Part]:
     if not group.explained_partitions:
         yield from _check_rebalances(copy, group)
     yield from _cite_waits(group)
+    yield from _explain_stops(_list_stuck_positions(group))
     yield from _check_last_commit(copy, group)
     if any(
         doubt.group_id == group.name and doubt.kind is DoubtKind.UNCOUNTED_APPLICATION
@@ -260,6 +263,18 @@ def _cite_waits(group: _Group) -> Iterator[Fact]:
             yield fact._replace(text=text)
 
 
+def _list_stuck_positions(group: _Group) -> list[_Position]:
+    stuck = {row.partition_name for row in group.waits if row.is_of(STUCK_GROUP, STUCK_PARTITION)}
+    return [row for row in group.positions.values() if name_partition(row.replica) in stuck]
+
+
+def _explain_stops(positions: Sequence[_Position]) -> Iterator[Part]:
+    """Takes the positions in which the group stands still although records wait."""
+    if places := [f"{name_partition(row.replica)}@{row.offset}" for row in positions if row.marker]:
+        effect = f"the group stands still at a marker ({join_some(places)})"
+        yield weigh(effect, STOP_AT_MARKER_CAUSES, None)
+
+
 def _check_last_commit(copy: CopyTables, group: _Group) -> Iterator[Part]:
     """`stuck_group` needs to know when the records arrived. Without that, a long silence is still not CLEAR."""
     if not group.generations or any(not finding.is_of(NO_COMMIT) for finding in group.waits):
@@ -280,12 +295,13 @@ def _check_last_commit(copy: CopyTables, group: _Group) -> Iterator[Part]:
     behind = (
         position for position in _list_free_positions(copy, group) if position.has_records_left
     )
-    if any(_has_old_records(copy, position) for position in behind):
+    if stopped := next((row for row in behind if _has_old_records(copy, row)), None):
         text = (
             f"Group {group.name} has members and records to read, but it has not committed for "
             f"{format_span(copy.end_ms - since_ms)}. It may be stuck. Or it commits rarely, or only when it has output."
         )
         yield Fact(Word.UNKNOWN, text, "no_recent_commit")
+        yield from _explain_stops([stopped])
         yield Step(
             "Check in the application whether it has processed those records. This lists the possible causes:",
             f"{get_launcher()} explain offsets not committed",
@@ -363,7 +379,7 @@ def _list_free_positions(copy: CopyTables, group: _Group) -> list[_Position]:
 
 def _list_doubtful_notes(copy: CopyTables, group: _Group) -> list[Finding]:
     note_ids = {finding.finding_id for finding in copy.doubtful_notes}
-    return [row for row in group.findings if row.finding_id in note_ids or row.is_of(POSSIBLE_SKIP)]
+    return [row for row in group.findings if row.finding_id in note_ids]
 
 
 def _list_waits(findings: Sequence[Finding], commits: dict[Key, Row]) -> list[Finding]:
@@ -578,6 +594,22 @@ def _cite_other_offsets(copy: CopyTables, group: _Group) -> Iterator[Fact]:
             return
 
 
+def _check_positions(
+    copy: CopyTables, group: str, positions: Mapping[Key, _Position]
+) -> dict[Key, list[Part]]:
+    """Only the first troubles are printed, so those that have cost no record come last."""
+    offsets = {key: position.offset for key, position in positions.items()}
+    harmless = select_only_markers(copy, offsets)
+    troubles = {
+        key: trouble
+        for key, position in positions.items()
+        if key not in harmless and (trouble := _check_position(copy, group, position))
+    }
+    return troubles | {
+        key: _describe_deleted_markers(copy, group, positions[key]) for key in sorted(harmless)
+    }
+
+
 def _check_position(copy: CopyTables, group: str, position: _Position) -> list[Part]:
     """Says what may keep a consumer from continuing at a committed offset."""
     offset = position.offset
@@ -651,6 +683,22 @@ def _describe_below_start(copy: CopyTables, position: _Position, stands: str) ->
         weigh("the older offsets are gone", BELOW_START_CAUSES, evidence=True),
         Step(advice, kind="choose_offset"),
     ]
+
+
+def _describe_deleted_markers(copy: CopyTables, group: str, position: _Position) -> list[Part]:
+    offset = position.offset
+    name = name_partition(position.replica)
+    start = copy.find_deleted_below(position.replica)
+    text = (
+        f"No record of {name} was deleted before group {group} had read it. The group has committed offset "
+        f"{offset}, the log starts at {start}, and an earlier audit saw only markers in between. But that offset is "
+        f"out of range, so {AUTO_RESET}"
+    )
+    advice = (
+        "With auto.offset.reset=latest, the group skips the records that arrive before it fetches again. With none, "
+        f"it fails. To prevent both, set its offset in {name} to {start}, which skips no record."
+    )
+    return [Fact(Word.WARNING, text, "deleted_markers"), Step(advice, kind="pass_marker")]
 
 
 def _describe_partition(copy: CopyTables, commit: Row, position: _Position | None) -> Fact:

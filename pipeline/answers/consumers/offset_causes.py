@@ -160,6 +160,21 @@ LARGE_LAG_CAUSES: tuple[Cause[Lag], ...] = (
     Cause("open_transaction", "An open transaction blocks read_committed consumers."),
     Cause("markers", "The lag consists of markers and aborted records, which take up offsets too."),
 )
+WAITS_FOR_EVERY_OFFSET: Cause[None] = Cause(
+    "waits_for_every_offset",
+    "The reader expects a record at every offset, and commits only up to the first one that it has not received. "
+    "A transaction marker takes up an offset and never arrives, so such a reader stops committing there.",
+    "Check whether the application has processed later records. If so, let it wait only for the offsets that it "
+    "has received. Moving the group does not help, because it stops again at the next marker.",
+)
+STOP_AT_MARKER_CAUSES: tuple[Cause[None], ...] = (
+    WAITS_FOR_EVERY_OFFSET,
+    Cause(
+        "not_the_marker",
+        "The marker is not the reason, because a correct reader often stands at one too. The reader cannot get past "
+        "the next record, does not poll, or its commits fail.",
+    ),
+)
 
 
 BELOW_START_CAUSES: tuple[Cause[bool], ...] = (

@@ -31,6 +31,7 @@ _SHARED: dict[str, Iterable[object]] = {
     "$remove_partial_batch": _format_steps(spark_advice.REMOVE_PARTIAL_BATCH),
     "$rewind": offset_causes.REWIND_CAUSES,
     "$small_lag": offset_causes.SMALL_LAG_CAUSES,
+    "$waits_for_every_offset": [offset_causes.WAITS_FOR_EVERY_OFFSET],
 }
 """The steps and causes that findings and `show` use too. The catalogue includes them by these names."""
 

@@ -101,6 +101,12 @@ _ID_AND_EPOCH = re.compile(
     re.ASCII,
 )
 
+# `pay-<UUID>-thread-0#producer-1`. Without the UUID, another application's client id could begin in the same way.
+_CLIENT_ID_START = re.compile(
+    r"(?<![\w.-])([\w.-]{0,200}?[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12})[\w.-]{0,200}#producer-\d",
+    re.ASCII,
+)
+
 # `Out of order sequence number for producer 7 at offset 12`
 _PRODUCER_REFUSED = re.compile(r"(?i)producer(?:(?:Id)? \d+|'s epoch) at offset")
 
@@ -294,7 +300,7 @@ def list_possible_ids(paste: Paste) -> set[str]:
     readings = {
         name for line in _list_lines(paste) for name in list_readings(TRANSACTIONAL_ID, line)
     }
-    return readings.union(paste.words)
+    return readings.union(paste.words, _CLIENT_ID_START.findall(paste.text))
 
 
 def remove_time(line: str) -> str:
@@ -401,6 +407,8 @@ def _find_places(
 def _find_writers(line: str, known: Collection[str]) -> tuple[list[Writer], list[int]]:
     """Returns the writers of a line, and its epochs without a writer."""
     ids = find_names(TRANSACTIONAL_ID, line, known)
+    if not ids:
+        ids = [name for name in _CLIENT_ID_START.findall(line) if name in known]
     labelled = _ID_AND_EPOCH.sub(r"producer \1 epoch \2", line)
     producers, epochs = (
         list(map(int, pattern.findall(labelled))) for pattern in (_PRODUCER, _EPOCH)

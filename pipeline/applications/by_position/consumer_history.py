@@ -10,7 +10,9 @@ group need not use transactions. See [Consumer groups](../reference/application-
   group that an earlier run found behind the log start, and that has since gone on with a non-transactional commit. A
   skip is proven only for a declared group, and never by a producer's timestamps.
 * `possible_skip`: A new owner commits from an offset that is deleted by now into the log. It may have read the records
-  in time. A transaction does not count if it has about their usual output.
+  in time. A transaction does not count if it has about their usual output. The class also covers a jump to the end of
+  the log: a group is behind, and the first non-transactional commit of a new owner passes all waiting records, at least
+  100, five times as fast as the group's last commits.
 * `reset`: Any other negative commit that replaces an offset.
 * `moved`: A non-transactional commit raises a member's offset while the group has no members, as a reset tool does.
   This is info. It is major and unproven if it passes readable records, and the group is declared without outputs.
@@ -53,6 +55,7 @@ from pipeline.applications.by_position.consumers.declared_groups import list_dou
 from pipeline.applications.by_position.consumers.early_commits import find_early_commits
 from pipeline.applications.by_position.consumers.halts import Halts
 from pipeline.applications.by_position.consumers.incidents import INCIDENTS
+from pipeline.applications.by_position.consumers.jumps import find_jumps
 from pipeline.applications.by_position.consumers.missing_offsets import find_missing_offsets
 from pipeline.applications.by_position.consumers.skips import (
     find_resets,
@@ -77,6 +80,7 @@ def find(facts: Facts) -> Iterator[Finding]:
     yield from find_resets(facts, logs, incidents)
     yield from find_resumptions(facts)
     yield from find_transactional_passes(facts)
+    yield from find_jumps(facts, logs, [row for row in incidents if row.kind == IncidentKind.JUMP])
     yield from Waits(facts, logs, [row for row in incidents if row.kind in WAIT_KINDS]).find()
     yield from Halts(
         facts, logs, [row for row in incidents if row.kind == IncidentKind.HALT]

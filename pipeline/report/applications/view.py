@@ -143,7 +143,7 @@ class ApplicationView(NamedTuple):
         is_spark_job: It has no group, and `group_id` is the place of its checkpoint.
         is_producer: It is a declared producer, and no group has its name.
         may_repeat: It is a Spark job whose offset went back, and no comparison shows what it has written since.
-        possible_losses: Those of `findings` that are only info, but list lost records.
+        possible_losses: Those of `findings` that are only info, but name records that may be lost.
         transaction_findings: Current findings above `info` about its transactions that name no group, such as timeouts.
         is_topic_scope: The run had `--scope topics`, so nobody expects its commits.
         failed_rules: The rules of `gate.records` that failed on its outputs, which others may write too.

@@ -213,6 +213,42 @@ def resumed_after_retention(app):
     app.commit(0)
 
 
+def _take_over(app, offset, *, is_behind=True, seconds=3):
+    """The first member passes 10 of 300 records a second, up to offset 50."""
+    app.produce(0, 300 if is_behind else 10)
+    app.assign(first=[0])
+    for committed in range(10, 60, 10):
+        app.wait(1)
+        app.commit(0, committed)
+        if not is_behind:
+            app.wait(0.1)
+            app.produce(0, 10 if committed < 50 else 250)
+    app.assign()
+    app.assign(second=[0])
+    app.wait(seconds)
+    app.commit(0, offset)
+
+
+@case("possible_skip", "info")
+def jumps_to_the_end(app):
+    _take_over(app, 300)
+
+
+@case()
+def faster_member_with_records_left(app):
+    _take_over(app, 290)
+
+
+@case()
+def member_that_had_time_to_read(app):
+    _take_over(app, 300, seconds=10)
+
+
+@case()
+def catches_up_after_a_restart(app):
+    _take_over(app, 300, is_behind=False)
+
+
 @case("no_commit", "minor")
 def filled_during_a_restart(app):
     app.start([0])

@@ -137,6 +137,31 @@ symptoms:
         command: --bootstrap-server <host:port>
       - *show_group
 
+  - name: job does not finish
+    phrases:
+      - '(jobs?|batch(es)?|loads?|imports?|exports?|backfills?|$reader)$near $no( \w+)? (finish\w*|terminat\w+)'
+      - '$no( \w+)? reach\w*( \w+){0,2} (end|last|final) (of|$offset)'
+      - 'wait\w*$near (last|final|end) $offset'
+    words: finish terminat
+    replaces: [consumer stuck]
+    meaning: A job reads a partition up to its end, and never gets there. The last offset of a topic with transactions
+      is usually a marker, which no consumer receives.
+    causes:
+      - name: waits_for_marker
+        text: The job waits for a record at the last offset. That is a marker, so the job has read everything and
+          still waits.
+        remedy: Stop when the consumer's position has reached the end offset. The position moves over markers and
+          aborted records.
+      - name: open_transaction
+        text: The job took the end of the log with read_uncommitted, but reads with read_committed, and a transaction
+          before that end is still open.
+      - name: behind
+        text: The job is slow, or takes a new end offset after each poll.
+    steps:
+      - *audit
+      - text: 'Ask for the offset after the last record that the job has received:'
+        command: show TOPIC-PARTITION@OFFSET
+
   - name: offsets went back
     phrases:
       - 'rew[io]u?nd\w*'
@@ -369,6 +394,7 @@ symptoms:
           commits at its checkpoints.
       - name: no_output
         text: The framework commits offsets only together with output, and the latest records gave none.
+      - $waits_for_every_offset
       - name: in_transaction
         text: The offsets were sent in a transaction that was aborted or is still open.
       - name: marker_on_its_way

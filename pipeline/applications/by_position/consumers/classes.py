@@ -39,7 +39,7 @@ POSSIBLE_SKIP = FindingClass(
     "possible_skip",
     (INFO,),
     SUSPICION,
-    "A new owner passed offsets that may already have been deleted.",
+    "A new owner passed offsets that may already have been deleted, or jumped to the end of the log.",
     rests_on=(Premise.PARTITION_NAME,),
     shows_unread_input=True,
     identity=ClassIdentity(replaced_by=[SKIPPED]),
