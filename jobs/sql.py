@@ -279,7 +279,7 @@ def format_cell(value: object) -> str:
         instant = datetime.fromtimestamp(value.timestamp(), UTC)
         return f"{instant:%Y-%m-%d %H:%M:%S.%f}"[:-3] + "Z"
     if isinstance(value, float):
-        return f"{value:.6g}"
+        return str(value).removesuffix(".0")
     if isinstance(value, list):
         return ", ".join(map(format_cell, value))
     return "" if value is None else sanitise(str(value))

@@ -30,7 +30,7 @@ from pipeline.repair.stored_run import find_source, keep_readable
 from pipeline.repair.trace.answer import answer_id
 from pipeline.repair.trace.fields import read_field
 from pipeline.repair.trace.finding_ids import choose_identity, read_finding_ids
-from pipeline.repair.trace.logs import EventKey, format_id
+from pipeline.repair.trace.logs import EventKey, format_exact_id
 from pipeline.repair.trace.search import DEFAULT_IDENTITY, Sources
 from pipeline.repair.trace.trail import Trail, follow
 from pipeline.report import screen
@@ -200,7 +200,7 @@ def _print_send_ids(
     )
     print_message("note", f"each line is the {missing.by.input} of a send that is still missing.")
     for row in missing.ids.toLocalIterator():
-        print(format_id(format_row(row, missing.by.output)))
+        print(format_exact_id(format_row(row, missing.by.output)))
     return [missing.warning] if missing.warning else []
 
 
@@ -218,7 +218,7 @@ def _print_record_ids(
         if event_key is None:
             without_id_count += 1
         else:
-            print(format_id(event_key))
+            print(format_exact_id(event_key))
     if without_id_count:
         warnings.append(
             f"the list lacks {format_count(without_id_count, 'record')} whose id cannot be read. Name the id with "

@@ -138,6 +138,13 @@ def test_a_date_that_python_cannot_hold_is_named(spark, value):
     assert sql.collect_cells(spark, f"select string({value})")[1][0].startswith("+")
 
 
+@pytest.mark.parametrize(
+    ("value", "text"), [(1795000000123.5, "1795000000123.5"), (1795000000123.0, "1795000000123")]
+)
+def test_a_double_keeps_its_digits(value, text):
+    assert sql.format_cell(value) == text
+
+
 def test_a_result_with_too_many_rows_is_refused(spark, monkeypatch):
     monkeypatch.setattr(sql, "MAX_ROWS", 2)
     assert sql.collect_cells(spark, "select * from range(2)") == [["id"], ["0"], ["1"]]

@@ -2,11 +2,13 @@
 
 import json
 import random
+import re
 from types import SimpleNamespace
 
 import pytest
 
 from jobs import cli
+from pipeline.repair.trace.logs import format_exact_id
 from pipeline.storage.tables.spark_reader import make_local_frame
 from tests.applications.simulated import Broker, Producer
 from tests.spark.audits import run_audit
@@ -230,3 +232,10 @@ def test_an_outcome_is_unknown_if_its_marker_may_be_unread(
     printed = capsys.readouterr()
     assert ("was committed" in " ".join(printed.out.partition("Topic")[2].split())) == is_committed
     assert is_committed or list_results(printed)[-1] == "UNKNOWN"
+
+
+def test_a_program_can_read_the_ids_of_a_finding_back():
+    parts = (rb"a\x09", b"a\t", b"\\\n", rb"C:\orders", "a\u200cb".encode(), b"\xff")
+    printed = format_exact_id(parts).encode().split(b"\t")
+    read = (re.sub(rb"\\x(..)", lambda match: bytes.fromhex(match[1]), part) for part in printed)
+    assert tuple(read) == parts

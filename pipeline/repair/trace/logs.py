@@ -103,6 +103,11 @@ def format_id(event_key: EventKey) -> str:
     return "\t".join(sanitise(part.decode(errors="surrogateescape")) for part in event_key)
 
 
+def format_exact_id(event_key: EventKey) -> str:
+    r"""Also escapes a backslash that an `x` follows, so that a program can replace each `\xNN` by its byte."""
+    return format_id(tuple(part.replace(b"\\x", b"\\x5cx") for part in event_key))
+
+
 class SearchedLog(NamedTuple):
     """What a partition holds of an id.
 

@@ -34,6 +34,7 @@ _TAIL_BYTES = 4
 """Enough for a line end in any encoding."""
 _MAX_TITLE_LINES = 50
 _SAMPLED_LINES = 200
+_MAX_DEPTH = 100
 _DECORATION = r"\s*(\(\d+ rows?\)|```\w*)?\s*"
 """A line that is no row: it is empty, the count below a result of psql, or a fence of Markdown."""
 _VERIFIABLE_EVENT = '"producer_send_'
@@ -317,7 +318,7 @@ def _parse_alike(piece: Piece, names: Sequence[str]) -> _Fields | None:
     texts = piece.cells["text"]
     sample: dict[str, tuple[tuple[str, ...], Any]] = {}
     for text, line in zip(texts[:_SAMPLED_LINES].to_pylist(), piece.lines):
-        for path, value in _flatten(_parse_object(text, line, parse_number=None)):
+        for path, value in _flatten(_parse_object(text, line, parse_number=None), line):
             if value is not None:
                 sample[".".join(path)] = (path, value)
     found = list(sample)
@@ -362,7 +363,7 @@ def _parse_each(piece: Piece, names: Sequence[str]) -> _Fields:
     for text, line in zip(piece.cells["text"].to_pylist(), piece.lines):
         for column in values.values():
             column.append(None)
-        for path, value in _flatten(_parse_object(text, line, parse_number=str)):
+        for path, value in _flatten(_parse_object(text, line, parse_number=str), line):
             field = ".".join(path)
             if field not in meanings:
                 meanings[field] = [name for name in names if find_columns(name, [field])]
@@ -388,12 +389,16 @@ def _parse_object(text: str, line: int, *, parse_number: type[str] | None) -> di
     )
 
 
-def _flatten(fields: Mapping[str, Any]) -> Iterator[tuple[tuple[str, ...], Any]]:
+def _flatten(
+    fields: Mapping[str, Any], line: int, path: tuple[str, ...] = ()
+) -> Iterator[tuple[tuple[str, ...], Any]]:
+    if len(path) >= _MAX_DEPTH:
+        raise FileProblem(f"has more than {_MAX_DEPTH} levels of objects in line {line}")
     for key, value in fields.items():
         if isinstance(value, dict):
-            yield from (((key, *path), inner) for path, inner in _flatten(value))
+            yield from _flatten(value, line, (*path, key))
         else:
-            yield (key,), value
+            yield (*path, key), value
 
 
 def _flatten_table(table: pa.Table) -> pa.Table:
