@@ -10,6 +10,7 @@ import pytest
 import kafka_transaction_audit as kta
 from jobs import cli
 from pipeline.model.finding import Finding
+from pipeline.model.installation import LAUNCHER
 from pipeline.report import page
 from pipeline.report.applications.read import (
     EARLIER_VERSION,
@@ -161,7 +162,8 @@ def test_page_terminal_and_notebook_say_the_same(output, capsys):
         assert has_facts(text, 14)
         assert "None" not in text
     assert application._repr_html_().count("stroke-dasharray") == 3
-    assert max(len(line) for line in shown.splitlines() if not line.startswith("Next")) <= 80
+    # A command stays on one line, so that it can be copied.
+    assert max(len(line) for line in shown.splitlines() if LAUNCHER not in line) <= 80
     assert has_facts(str(application), "1,200")
 
 
@@ -357,6 +359,7 @@ def test_the_page_is_bounded_and_begins_with_findings(tmp_path):
     section = cut_section(render_page(summary(), findings, write_run(tmp_path, group_topic=topics)))
     names = re.findall('<span class="where">(.*?)<', section)
     assert (names[0], len(names)) == ("zebra", page.MAX_APPLICATIONS)
+    assert names[1:12] == [f"group-{number}" for number in range(11)]
     assert has_facts(to_text(section), 100, "3,001")
     assert re.search(r"\b495\D+990\b", to_text(section))
     assert len(section) < 800_000

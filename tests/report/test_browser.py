@@ -20,6 +20,7 @@ from pipeline.storage.store import write_files
 from pipeline.storage.tables.queries import RunQueries
 from pipeline.storage.tables.run_tables import RunTables
 from tests.report.hostile import corpus
+from tests.report.test_applications import make_service
 from tests.support import stored_output
 from tests.support.browser import open_browser
 from tests.support.shared_spark import get_spark
@@ -176,6 +177,29 @@ def test_the_applications_begin_on_the_first_screen(browser: Any, tmp_path: Path
     row = browser.find_element("css selector", ".application").rect
     browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
     assert row["y"] + row["height"] <= 800
+
+
+@pytest.mark.spark
+@pytest.mark.parametrize("group", ["group-7", "group-149"])
+def test_the_search_finds_a_group_without_a_finding(
+    browser: Any, tmp_path: Path, group: str
+) -> None:
+    topics = [topic for number in range(150) for topic in make_service(f"group-{number}")]
+    rows = stored_output.tables() | {"group_topic": topics}
+    browser.get(_write_page(tmp_path, _build_findings(2), rows=rows).as_uri())
+    line = browser.find_element("id", "found-applications")
+    _search(browser, group)
+    assert f": {group} (" in line.text
+    _search(browser, "group-150")
+    assert not line.is_displayed()
+
+
+def test_a_suspicion_is_found_as_unproven(browser: Any, tmp_path: Path) -> None:
+    findings = _build_findings(2)
+    findings[1]["certainty"] = "suspicion"
+    browser.get(_write_page(tmp_path, findings).as_uri())
+    _search(browser, "unproven")
+    assert _count(browser) == 1
 
 
 def test_a_linked_finding_is_open(browser: Any, tmp_path: Path) -> None:

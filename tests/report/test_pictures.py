@@ -28,7 +28,7 @@ from pipeline.report.charts import FAR_ABOVE, FAR_BEYOND, Alert
 from pipeline.report.examples import pick_examples
 from pipeline.report.figures.facts import ReportTables
 from pipeline.report.figures.pictures import draw_pictures
-from pipeline.report.figures.svg import TimeScale, choose_value_ticks, clip_name
+from pipeline.report.figures.svg import TimeScale, choose_value_ticks, clip_apart, clip_name
 from pipeline.report.figures.transactions import AT_LEAST
 from pipeline.report.markdown import render_markdown
 from pipeline.report.words import format_instant, format_utc
@@ -341,3 +341,11 @@ def test_thinning_keeps_the_peaks() -> None:
     assert (777.0, 1000.0) in kept
     assert kept == sorted(kept)
     assert thin_points(points[:3]) == [(4997.0, 1.0), (4998.0, 1.0), (4999.0, 1.0)]
+
+
+def test_names_that_differ_only_in_their_middle_get_different_labels():
+    names = [f"payments-service-{number:04}-eu-west-consumer" for number in (17, 18, 1018)]
+    labels = clip_apart([*names, "short"], 22)
+    assert len(set(labels.values())) == 4
+    assert max(map(len, labels.values())) == 22
+    assert labels["short"] == "short"

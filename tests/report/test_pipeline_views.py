@@ -105,6 +105,18 @@ def test_the_summary_adds_up_the_selected_pipelines(output):
     assert "show applications" in text
 
 
+@pytest.mark.parametrize(("arrived_count", "text"), [(50, "50 records"), (49, "40 to 50 records")])
+def test_an_input_is_exact_if_all_of_it_has_arrived(tmp_path, arrived_count, text):
+    topics = [make_topic("relay", "input", "orders", 40, initial_count=10)]
+    root = write_run(tmp_path, group_topic=topics)
+    count = count_delivery(1, 0, group_id="relay", output="copies", is_table=False, pending_count=0)
+    count["arrived_count"] = arrived_count
+    stored.replace_rows([[*map(count.get, DELIVERY.names)]], DELIVERY, root, RUN_ID)
+    entry = Config(applications=DECLARED).applications[1].model_dump(mode="json")
+    (flow,) = read_views(root, about=summary(declared_applications=[entry]))["relay"].inputs
+    assert flow.format_records() == text
+
+
 def test_the_input_includes_what_an_earlier_checkpoint_has_passed(tmp_path):
     position = row(SPARK_JOB, group_id=JOB, topic="orders", record_count=10, is_exact=True)
     root = write_run(tmp_path)

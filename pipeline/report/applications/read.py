@@ -261,7 +261,7 @@ class _Context:
         deliveries = self._deliveries.get(name, [])
         output_flows = _add_declared_outputs(list(map(_build_flow, outputs)), deliveries)
         findings = self._findings.get(name, [])
-        inputs = _hide_partial_lags(inputs, findings)
+        inputs = _count_from_start(_hide_partial_lags(inputs, findings), deliveries)
         input_flows = list(map(_build_flow, inputs)) or _list_compared_inputs(deliveries)
         if name in self.producers:
             input_flows += list_sources(self._declared[name], deliveries)
@@ -524,6 +524,17 @@ def _describe_gaps(gaps: GroupGaps, deliveries: Sequence[Delivery]) -> Iterator[
 
 def _rank_topic(row: Row) -> tuple[int, str]:
     return -(row["record_count"] or 0), row["topic"]
+
+
+def _count_from_start(inputs: list[Row], deliveries: Sequence[Delivery]) -> list[Row]:
+    """If every record of its only input has arrived, the group has also read those before its first commits."""
+    if len(inputs) != 1 or not inputs[0]["initial_count"] or inputs[0]["lag_count"] != 0:
+        return inputs
+    (row,) = inputs
+    total = (row["record_count"] or 0) + row["initial_count"]
+    if any(delivery.latest.counts.get("arrived") == total for delivery in deliveries):
+        return [{**row, "record_count": total, "initial_count": 0}]
+    return inputs
 
 
 def _build_flow(row: Row) -> Flow:

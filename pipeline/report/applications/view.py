@@ -1,5 +1,6 @@
 """What is shown of one application, as values and sentences. The readers of this model differ only in layout."""
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 from enum import Enum, StrEnum
@@ -219,7 +220,7 @@ class ApplicationView(NamedTuple):
         return STATE_TEXTS[self.state]
 
     @property
-    def rank(self) -> tuple[int, int, bool, bool, bool, bool, str]:
+    def rank(self) -> tuple[int, int, bool, bool, bool, bool, str, str]:
         """Sorts applications with findings first, then the blocked ones, and groups that only consume last."""
         worst = next(iter(self.faults), None)
         return (
@@ -229,6 +230,7 @@ class ApplicationView(NamedTuple):
             not (self.has_suspicion or self.failed_rules),
             not (self.has_transactions or self.stores or self.deliveries or self.is_spark_job),
             self.state is State.NO_FINDING,
+            re.sub(r"\d+", lambda digits: digits[0].zfill(20), self.group_id),
             self.group_id,
         )
 

@@ -10,7 +10,7 @@ from pipeline.model.finding import PROVEN
 from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
 from pipeline.report.applications.view import ApplicationView, Flow, State
-from pipeline.report.figures.svg import ALERT, INK, SOFT, Canvas, clip_name
+from pipeline.report.figures.svg import ALERT, INK, SOFT, Canvas, clip_apart
 from pipeline.report.problems import Problem
 from pipeline.report.range_text import MISSING_EFFECTS, name_effect
 from schemas.gold import Effect
@@ -156,6 +156,7 @@ def _draw(graph: Graph, columns: list[list[Node]]) -> Markup:
         (row_count - 1) * _ROW + _HEIGHT + 2,
         ", ".join(f"{node.name} ({node.caption})" for node in corners),
     )
+    labels = clip_apart({node.name for node in corners}, 22)
     for node, (x, y) in corners.items():
         for target in filter(graph[node].get, graph[node]):
             _draw_arrow(canvas, corners[node], corners[target])
@@ -166,8 +167,7 @@ def _draw(graph: Graph, columns: list[list[Node]]) -> Markup:
         )  # fmt: skip
         if node.kind == "table":
             canvas.line(x, y + 22, x + _WIDTH, y + 22, stroke)
-        name = clip_name(node.name, 22)
-        canvas.text(x + _WIDTH / 2, y + 17, name, INK, "middle", font_size=12)
+        canvas.text(x + _WIDTH / 2, y + 17, labels[node.name], INK, "middle", font_size=12)
         canvas.text(x + _WIDTH / 2, y + 33, node.caption, SOFT, "middle")
     return canvas.markup()
 

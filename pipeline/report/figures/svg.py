@@ -5,12 +5,14 @@ page's dark mode only.
 """
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import UTC, datetime
+from os.path import commonprefix
 from xml.etree import ElementTree
 
 from markupsafe import Markup
 
+from pipeline.model.grouping import group_rows
 from pipeline.model.text import sanitise
 
 FONT = "system-ui, -apple-system, Segoe UI, Roboto, sans-serif"
@@ -193,6 +195,16 @@ def clip_name(name: str, length: int) -> str:
         return name
     tail = (length - 1) // 2
     return f"{name[: length - 1 - tail]}…{name[-tail:]}"
+
+
+def clip_apart(names: Collection[str], length: int) -> dict[str, str]:
+    """Clips several names. Those that would then look alike are shown from shortly before they differ."""
+    labels = {}
+    for label, alike in group_rows(names, lambda name: clip_name(name, length)).items():
+        start = max(len(commonprefix(alike)) - length // 4, 0)  # noqa: RUF071 - These are no paths.
+        for name in alike:
+            labels[name] = clip_name(f"…{name[start:]}", length) if alike[1:] else label
+    return labels
 
 
 def abbreviate(value: float) -> str:

@@ -114,6 +114,7 @@ def _draw_ongoing(figures: Transactions, limits: Report) -> Picture:
     most = max(point.value for point in figures.open_line)
     words = (
         f"At most {most:,} {plural(int(most), 'was', 'were')} open at the same time, and the alert level is "
-        f"{limits.ongoing:,}. At the end of the logs, {figures.not_ended:,} had not ended."
+        f"{limits.ongoing:,}. At the end of the logs, {figures.not_ended:,} had not ended. "
+        "This counts only what the coordinators know, so a hanging transaction can be missing."
     )
     return Picture(title, svg, words)

@@ -39,8 +39,22 @@
     { element, data: element.dataset, findings: [element, ...element.querySelectorAll(".finding")] }));
   const texts = new Map();
   const readText = (finding) => {
-    if (!texts.has(finding)) { texts.set(finding, finding.textContent.toLowerCase()); }
+    if (!texts.has(finding)) { texts.set(finding, [finding.textContent.toLowerCase(), finding.dataset.words].join(" ")); }
     return texts.get(finding);
+  };
+  const applications = Array.from(document.querySelectorAll(".application > summary .where, .names > li"), (element) => ({
+    name: element.textContent,
+    state: element.parentElement.dataset.state ?? element.parentElement.querySelector(".state").textContent,
+  }));
+  // Most applications have no finding, so the list alone would not show that the run has read them.
+  const nameApplications = (wanted) => {
+    const found = applications.filter(({ name }) => wanted.every((word) => name.toLowerCase().includes(word)));
+    found.sort((a, b) => a.name.length - b.name.length);
+    const named = found.slice(0, 5).map(({ name, state }) => name + " (" + state + ")");
+    const line = document.getElementById("found-applications");
+    line.hidden = !wanted.length || !found.length;
+    line.textContent = "Applications with such a name: " + named.join(", ")
+      + (found.length > named.length ? ", and " + (found.length - named.length) + " more." : ".");
   };
   const filter = () => {
     const wanted = search.value.trim().toLowerCase().split(/\s+/).filter(Boolean);
@@ -58,6 +72,7 @@
       if (fits[0]) { shown += 1; }
     }
     count.textContent = shown === rows.length ? "" : shown + " of " + rows.length + " entries match";
+    nameApplications(wanted);
   };
   const orders = {
     number: (a, b) => a.data.number - b.data.number,

@@ -8,6 +8,7 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from pipeline.model.finding import Coordinates, Finding
@@ -89,7 +90,14 @@ def build_timelines(
             generations[subject.focus.group_id], subject.focus.first_offset or 0
         )
         chosen += map(events.describe_generation, nearest[:CONTEXT])
-        yield complete(subject, chosen, left_out)
+        yield complete(subject, _mark_evidence(chosen, finding), left_out)
+
+
+def _mark_evidence(chosen: Sequence[Event], finding: Finding | Coordinates) -> list[Event]:
+    """The folder of a segment has the name of its partition, and so has the lane of a batch or a marker."""
+    evidence = finding.evidence if isinstance(finding, Finding) else ()
+    cited = {(PurePosixPath(row.file).parent.name, row.offset) for row in evidence if row.file}
+    return [event._replace(is_cited=(event.lane, event.offset) in cited) for event in chosen]
 
 
 def _sort_by_time(chosen: Iterable[Event]) -> list[Event]:

@@ -11,6 +11,7 @@ from pipeline.wire.batch import LOG_APPEND_TIME
 from schemas.codes import OFFSETS_TOPIC, STATE_NAMES, TXN_TOPIC, ControlType
 
 _MARKERS = {ControlType.ABORT: "abort", ControlType.COMMIT: "commit"}
+_FORCED_ENDS = ("fence", "timeout")
 
 
 class Event(NamedTuple):
@@ -20,6 +21,8 @@ class Event(NamedTuple):
         kind: data, state, offset, election, or the type of a marker: commit, abort or unknown.
         lane: The partition, transactional id or group in whose line it is drawn.
         is_subject: Whether the finding is about this event.
+        is_cited: Whether the finding names it among its evidence.
+        label: What stands beside it in a picture, if that is not its offset.
         state: The number of the coordinator's state.
         broker_id: The leader that an election chose.
         shift_ms: How far a batch is moved from its own time, to stand between the same markers as in its log.
@@ -36,6 +39,8 @@ class Event(NamedTuple):
     producer_epoch: int | None = None
     broker_id: int | None = None
     shift_ms: int = 0
+    is_cited: bool = False
+    label: str = ""
 
     @property
     def placed_ms(self) -> int:
@@ -93,6 +98,7 @@ def describe_step(row: Row, focus: Coordinates) -> Event:
         row["offset"],
         is_subject=_is_subject(focus, partition, row["offset"]),
         state=state,
+        label=row["cause"] if row["cause"] in _FORCED_ENDS else "",
         producer_epoch=row["producer_epoch"],
     )
 
@@ -110,7 +116,8 @@ def describe_commit(row: Row, focus: Coordinates, generations: Sequence[Row]) ->
     if focus.group_id is None:
         lane = partition = f"{OFFSETS_TOPIC}-{row['offsets_partition']}"
     is_subject = _is_subject(focus, partition, offset)
-    return Event("offset", row["append_ms"], lane, text, offset, is_subject=is_subject)
+    label = "deleted" if row["committed_offset"] is None else f"at {row['committed_offset']}"
+    return Event("offset", row["append_ms"], lane, text, offset, is_subject, label=label)
 
 
 def describe_generation(row: Row) -> Event:
@@ -119,7 +126,9 @@ def describe_generation(row: Row) -> Event:
     count = row["member_count"]
     members = "" if count is None else f", {format_count(count, 'member')}"
     text = f"{group}: generation {row['generation_or_epoch']}{members}, record {offset}"
-    return Event("offset", row["max_timestamp_ms"], f"generations of {group}", text, offset)
+    lane = f"generations of {group}"
+    label = str(row["generation_or_epoch"])
+    return Event("offset", row["max_timestamp_ms"], lane, text, offset, label=label)
 
 
 def describe_neighbour(row: Row, lane: str, offset: int) -> Event:

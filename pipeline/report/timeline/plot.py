@@ -1,5 +1,6 @@
 """Draws a timeline with a lane for each partition, transactional id or group. A red ring marks the subject."""
 
+from collections import defaultdict
 from collections.abc import Sequence
 from itertools import accumulate, pairwise
 
@@ -46,14 +47,13 @@ def plot(events: Sequence[Event], code: str) -> Markup:
             label = instant[11:23] if instant[:10] == day else instant[5:23]
             canvas.text(x, height - 9, label or instant, anchor="middle")
             last_tick_x, day = x, instant[:10]
-    label_ends: dict[tuple[str, int], float] = {}
-    epochs = {event.producer_epoch for event in events} - {None}
-    for event, x in zip(events, places, strict=True):
-        y = 22 + LANE * lanes.index(event.lane) + LANE / 2
-        # A long timeline has labels only where they matter most, because a page has up to hundreds of timelines.
-        has_label = len(events) <= _FEW_EVENTS or event.kind != "data" or event.is_subject
-        rises = (11, -18) if has_label else ()
-        _draw(canvas, event, x, y, label_ends, with_epoch=len(epochs) > 1, rises=rises)
+    points = [
+        (event, x, 22 + LANE * lanes.index(event.lane) + LANE / 2)
+        for event, x in zip(events, places, strict=True)
+    ]
+    for point in points:
+        _draw_mark(canvas, *point)
+    _draw_labels(canvas, points)
     return canvas.markup()
 
 
@@ -70,19 +70,12 @@ def spread_out(times_ms: Sequence[int]) -> list[float]:
     return [float(round(x)) for x in places]
 
 
-def _draw(
-    canvas: Canvas,
-    event: Event,
-    x: float,
-    y: float,
-    label_ends: dict[tuple[str, int], float],
-    *,
-    with_epoch: bool,
-    rises: Sequence[int],
-) -> None:
+def _draw_mark(canvas: Canvas, event: Event, x: float, y: float) -> None:
     hint = f"{format_instant(event.time_ms)}  {event.text}"
     if event.is_subject:
         canvas.circle(x, y, 9, "none", stroke=ALERT, stroke_width="2", class_="alert")
+    elif event.is_cited:
+        canvas.circle(x, y, 9, "none", stroke=ALERT, stroke_dasharray="3 2", class_="cited")
     if event.kind == "data":
         fill = "#ffffff" if event.is_client_time else _DATA
         canvas.circle(x, y, 4, fill, hint, stroke=_DATA, stroke_width="1.6")
@@ -97,19 +90,37 @@ def _draw(
         canvas.rect(x - 4, y - 4, 8, 8, _ABORT, hint)
     else:
         canvas.polygon([(x, y - 5), (x + 5, y), (x, y + 5), (x - 5, y)], "#0f7c85", hint)
-    label = _format_label(event) + (
-        f" e{event.producer_epoch}" if with_epoch and event.producer_epoch is not None else ""
-    )
-    if not label or x + 6.2 * len(label) >= canvas.width:
-        return
-    for rise in rises:  # Above the lane, or else below it.
-        if x >= label_ends.get((event.lane, rise), -1e9):
-            canvas.text(x - 3, y - rise, label, fill=SOFT, font_size="9.5")
-            label_ends[event.lane, rise] = x + 5.6 * len(label) + 12
-            return
+
+
+def _draw_labels(canvas: Canvas, points: Sequence[tuple[Event, float, float]]) -> None:
+    """There is not room for all, so the events that prove the fault get theirs first."""
+    epochs = {event.producer_epoch for event, _, _ in points} - {None}
+    taken: dict[float, list[tuple[float, float]]] = defaultdict(list)
+    for event, x, y in sorted(points, key=lambda point: not _is_proof(point[0])):
+        # A long timeline has labels only where they matter most, because a page has up to hundreds of timelines.
+        if len(points) > _FEW_EVENTS and event.kind == "data" and not _is_proof(event):
+            continue
+        label = _format_label(event)
+        if len(epochs) > 1 and event.producer_epoch is not None:
+            label += f" e{event.producer_epoch}"
+        if x + 6.2 * len(label) >= canvas.width:
+            continue
+        end = x + 5.6 * len(label) + 12
+        for line in (y - 11, y + 18):  # Above the lane, or else below it.
+            if all(end <= left or right <= x for left, right in taken[line]):
+                canvas.text(x - 3, line, label, fill=SOFT, font_size="9.5")
+                taken[line].append((x, end))
+                break
+
+
+def _is_proof(event: Event) -> bool:
+    is_forced_end = event.kind == "state" and bool(event.label)
+    return event.is_subject or event.is_cited or is_forced_end
 
 
 def _format_label(event: Event) -> str:
+    if event.label:
+        return event.label
     if event.kind == "state":
         return STATE_NAMES.get(event.state, "Tombstone") if event.state is not None else "Tombstone"
     return f"broker {event.broker_id}" if event.kind == "election" else str(event.offset)
