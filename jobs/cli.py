@@ -44,6 +44,7 @@ from pipeline.settings.suppression_text import Terms
 from pipeline.storage import mirror_output
 
 SPARK = "--spark"
+_LONG_TEXT = 1_000_000
 _OUTPUT = click.option(
     "--output",
     default="./audit-output",
@@ -344,6 +345,8 @@ def _show(what: tuple[str, ...], file: str | None, output: str, run_id: str | No
     from pipeline.answers.paste.files import read_text_file
 
     question = read_text_file(file) if file else " ".join(what)
+    if len(question) > _LONG_TEXT:
+        print_message("progress", "searching a long text, which can take minutes")
     if mirror_output.is_claimed(output):
         from jobs import mirror
 

@@ -44,6 +44,17 @@ def pytest_terminal_summary(terminalreporter, config):
         print_slowest_modules(terminalreporter, count)
 
 
+def pytest_sessionfinish(session):
+    """A part whose tests were all skipped has shown nothing."""
+    config = session.config
+    if config.getoption("part") and not (
+        hasattr(config, "workerinput") or config.option.collectonly
+    ):
+        has_passed = config.pluginmanager.get_plugin("terminalreporter").stats.get("passed")
+        if session.exitstatus == pytest.ExitCode.OK and not has_passed:
+            session.exitstatus = pytest.ExitCode.NO_TESTS_COLLECTED
+
+
 def pytest_ignore_collect(collection_path, config):
     """A part does not import the modules of the other parts. None leaves the decision to pytest."""
     part = config.getoption("part")

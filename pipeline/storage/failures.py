@@ -68,7 +68,7 @@ _SIGNS = {
     FailureCause.TIMED_OUT: rf"REQUEST_TIMEOUT|curlCode: 28|{_STATUS} 408\b",
     FailureCause.UNREACHABLE: r"NETWORK_CONNECTION|error sending request|Could(n't| not) (connect|resolve)"
     r"|Connection refused",
-    FailureCause.DAMAGED_LOG: r"Kernel error: Json error",
+    FailureCause.DAMAGED_LOG: r"Kernel error: (Json error|.* at line \d+ column \d+)",
 }
 
 

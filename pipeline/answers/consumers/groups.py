@@ -690,13 +690,13 @@ def _describe_deleted_markers(copy: CopyTables, group: str, position: _Position)
     name = name_partition(position.replica)
     start = copy.find_deleted_below(position.replica)
     text = (
-        f"No record of {name} was deleted before group {group} had read it. The group has committed offset "
-        f"{offset}, the log starts at {start}, and an earlier audit saw only markers in between. But that offset is "
-        f"out of range, so {AUTO_RESET}"
+        f"Group {group} has missed no record between its offset {offset} and the start of {name} at {start}. An "
+        f"earlier audit saw only markers there. But its offset is now out of range, so {AUTO_RESET}"
     )
     advice = (
         "With auto.offset.reset=latest, the group skips the records that arrive before it fetches again. With none, "
-        f"it fails. To prevent both, set its offset in {name} to {start}, which skips no record."
+        "it fails. To prevent both, set its offset to the start of the log wherever only markers were deleted. That "
+        "skips no record."
     )
     return [Fact(Word.WARNING, text, "deleted_markers"), Step(advice, kind="pass_marker")]
 

@@ -170,7 +170,12 @@ def test_a_missing_or_damaged_file_is_named(spoil, output, capsys):
     assert_refused(output, capsys, 4, "silver/replica/", ".parquet ")
 
 
-def test_a_damaged_commit_is_named(output, capsys):
-    commit = max((output / "silver" / "replica" / "_delta_log").glob("*.json"))
-    commit.write_bytes(commit.read_bytes()[:40])
+@pytest.mark.parametrize(
+    "spoil",
+    [lambda text: text[:40], lambda text: text.replace("nullable", "nullabld")],
+    ids=["cut", "schema"],
+)
+def test_a_damaged_commit_is_named(spoil, output, capsys):
+    for commit in (output / "silver" / "replica" / "_delta_log").glob("*.json"):
+        commit.write_text(spoil(commit.read_text()))
     assert_refused(output, capsys, 4, f"silver/replica: {FailureCause.DAMAGED_LOG.value}")
