@@ -122,13 +122,16 @@ def test_a_timeline_holds_data_markers_and_coordinator_records(tmp_path: Path) -
 def test_the_events_that_prove_a_fault_are_labelled_in_a_crowd(tmp_path: Path) -> None:
     rows = _build_tables(partitions=1, batch_count=12)
     rows["coordinator"][5]["cause"] = "fence"
+    rows["coordinator"][6]["cause"] = "init_again"
     original = Evidence(1, "logs/t-0/00000000000000000000.log", 0, 15, "original")
     of_other_log = original._replace(file="logs/t-1/00000000000000000000.log", offset=16)
     subject = replace(Finding.from_row(_build_finding(14)), evidence=[original, of_other_log])
     output = stored_output.write(tmp_path, rows, summary())
     events = next(build_timelines(RunTables(output, RUN_ID), [subject])).events
     assert [event.offset for event in events if event.is_cited] == [15]
-    assert {"14", "15", "fence"} <= set(re.findall(">([^<]+)</text>", plot(events, "code")))
+    assert {"14", "15", "fence", "new epoch"} <= set(
+        re.findall(">([^<]+)</text>", plot(events, "code"))
+    )
 
 
 def test_elections_near_a_finding_are_on_its_timeline(tmp_path: Path) -> None:

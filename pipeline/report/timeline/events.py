@@ -11,7 +11,8 @@ from pipeline.wire.batch import LOG_APPEND_TIME
 from schemas.codes import OFFSETS_TOPIC, STATE_NAMES, TXN_TOPIC, ControlType
 
 _MARKERS = {ControlType.ABORT: "abort", ControlType.COMMIT: "commit"}
-_FORCED_ENDS = ("fence", "timeout")
+_FENCES = {"fence": "fence", "timeout": "timeout", "init_again": "new epoch"}
+"""The labels of the steps that end an epoch without its producer, by their causes."""
 
 
 class Event(NamedTuple):
@@ -98,7 +99,7 @@ def describe_step(row: Row, focus: Coordinates) -> Event:
         row["offset"],
         is_subject=_is_subject(focus, partition, row["offset"]),
         state=state,
-        label=row["cause"] if row["cause"] in _FORCED_ENDS else "",
+        label=_FENCES.get(row["cause"], ""),
         producer_epoch=row["producer_epoch"],
     )
 

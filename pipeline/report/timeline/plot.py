@@ -114,8 +114,8 @@ def _draw_labels(canvas: Canvas, points: Sequence[tuple[Event, float, float]]) -
 
 
 def _is_proof(event: Event) -> bool:
-    is_forced_end = event.kind == "state" and bool(event.label)
-    return event.is_subject or event.is_cited or is_forced_end
+    is_fence = event.kind == "state" and bool(event.label)
+    return event.is_subject or event.is_cited or is_fence
 
 
 def _format_label(event: Event) -> str:
