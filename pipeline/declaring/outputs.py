@@ -81,7 +81,8 @@ class OutputFinder:
         if not links and len(others) <= _MAX_CANDIDATES:
             links = self._link_all(group, inputs, others)
             links = [link for link in links if link.counts.delay_ms > 0]
-            is_chance = any(link.is_by_counter for link in links)
+            # A topic with further ids gets its records from elsewhere.
+            is_chance = any(link.is_by_counter or link.counts.stray_count for link in links)
         topics = [link.outputs.topics[0] for link in links]
         if len(topics) == 1 and not is_chance and self._is_likely_writer(group, topics[0]):
             return GroupOutputs(group, inputs, links, (), ())

@@ -57,7 +57,8 @@ _CSV_HINT = (
 _OF_DATABASE = {
     "FAILED_JDBC.CONNECTION": "Its database is down, or refuses the login. Check its url, its user and its password",
     "CANNOT_LOAD_CATALOG.PLUGIN_CLASS_NOT_FOUND": "Spark lacks a class. For a database, check its driver and its jar",
-    "REQUIRES_SINGLE_PART_NAMESPACE": "Add --conf with a file whose setting databases names its database",
+    "REQUIRES_SINGLE_PART_NAMESPACE": "Add --conf with a file whose setting databases names its database, or "
+    "give Spark the settings of its catalog",
 }
 """The advice for some of Spark's error conditions."""
 _BLANKS = " \t\r\n\xa0"
