@@ -43,7 +43,7 @@ def run(config: Config, spark: Sequence[str]) -> int:
     with job.allow_closed_pipe():
         print("\n".join(format_draft(draft, has_databases=bool(config.databases))).rstrip())
     ready_count = sum(entry.is_ready for entry in draft.entries)
-    text = f"the draft declares {format_count(ready_count, 'pipeline')}."
+    text = f"the draft has {format_count(ready_count, 'declaration')}."
     if open_count := sum(entry.has_question for entry in draft.entries):
         entries = format_count(open_count, "entry", "entries")
         text += f" {entries} {plural(open_count, 'has', 'have')} a question for you."
