@@ -19,6 +19,7 @@ from tests.applications.by_id.sends.recorded_producers import (
 )
 from tests.broker.conftest import VERSIONS
 from tests.lab.artifacts import fetch_files
+from tests.lab.postgres import PASSWORD
 from tests.lab.producers.life import CORRECT, DESIGNS, OUTBOXES, live
 
 pytestmark = [pytest.mark.broker, pytest.mark.spark, pytest.mark.slow, pytest.mark.full]
@@ -31,7 +32,7 @@ def test_the_audit_agrees_with_the_producers_and_a_consumer(version, tmp_path, m
         life.write_results(folder)
         check_damage(folder)
         database = describe_database(life.postgres.port)
-        monkeypatch.setenv(database["password_variable"], "unused")
+        monkeypatch.setenv(database["password_variable"], PASSWORD)
         # A session keeps its catalogs, and each life has another port.
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
             answers, verdicts = pool.submit(
