@@ -231,6 +231,8 @@ def compacted_nights(spark, tmp_path_factory):
     broker, root = Broker(random.Random(0)), tmp_path_factory.mktemp("compacted")
     damaged = Relay(broker, "damaged").relay("abcde")
     damaged.damage(damaged.output, 2)
+    unread_twin = Relay(broker, "unread_twin").relay("abcbde")
+    unread_twin.damage(unread_twin.input, 1)
     event_times = write_with_event_times(Relay(broker, "event_times"))
     wrong_repair = Relay(broker, "wrong_repair").relay("abc").write(*"xy").relay("def")
     for event_id in "mn":
@@ -253,7 +255,7 @@ def compacted_nights(spark, tmp_path_factory):
     broker.now_ms += 30 * MAX_DELAY_MS
     young.relay("ghi", lost="h").clean(young.output, 1)
     twins.receive(*"aab").write(*"ab").commit()
-    first = Night(spark, root, [*relays, damaged, event_times, wrong_repair])
+    first = Night(spark, root, [*relays, damaged, unread_twin, event_times, wrong_repair])
 
     caught_up.write(*"cde").commit().expire(caught_up.input).clean(caught_up.output).relay("f")
     young.clean(young.output, 2, 3)
@@ -265,6 +267,12 @@ def compacted_nights(spark, tmp_path_factory):
 def test_a_damaged_output_proves_no_loss(compacted_nights):
     assert not compacted_nights[0].findings["damaged"]
     assert compacted_nights[0].list_obstacles("damaged") == {"not_copied"}
+
+
+def test_a_damaged_input_proves_no_repeat(compacted_nights):
+    """The record that cannot be read has the id of another."""
+    assert not compacted_nights[0].findings["unread_twin"]
+    assert compacted_nights[0].list_obstacles("unread_twin") == {"not_copied"}
 
 
 def test_the_timestamps_of_a_compacted_output_prove_no_loss(compacted_nights):

@@ -486,12 +486,16 @@ class PipelineJudgement:
                     DeliveryObstacle.NOT_COPIED,
                     f"a part of {log.name} is damaged or was not copied",
                 )
-                yield (
-                    RecordFault.LOST
-                    if log.topic in self._entry.output_topics
-                    else RecordFault.UNEXPECTED
-                )
+                is_output = log.topic in self._entry.output_topics
+                yield from (RecordFault.LOST,) if is_output else self._explained_by_unread_input
         yield from self._list_explained_by_undecoded()
+
+    @property
+    def _explained_by_unread_input(self) -> tuple[RecordFault, ...]:
+        """An unread record may also have the id of one that was read, and then needs an output of its own."""
+        if self._entry.compares_ids and not self._entry.deduplicates:
+            return RecordFault.UNEXPECTED, RecordFault.REPEATED
+        return (RecordFault.UNEXPECTED,)
 
     def _list_explained_by_undecoded(self) -> Iterator[RecordFault]:
         """A record whose id cannot be read may be the counterpart of any record of the other side."""
