@@ -2,6 +2,8 @@
 
 import contextlib
 import io
+import json
+import random
 import re
 
 import pytest
@@ -12,9 +14,11 @@ from pipeline.declaring.draft import format_draft
 from pipeline.model.errors import ConfigError
 from pipeline.model.installation import SAMPLES
 from pipeline.settings.config import load
+from tests.applications.simulated import Broker
 from tests.applications.test_declarations import load_text
-from tests.declaring.shop import ODD_GROUP, PLACED, SECRET, write_shop
+from tests.declaring.shop import ODD_GROUP, PLACED, SECRET, relay, write_shop
 from tests.spark.audits import list_findings, run_audit
+from tests.support.builders import Rec
 
 pytestmark = pytest.mark.spark
 
@@ -151,3 +155,24 @@ def test_a_suspected_fault_of_a_real_service_is_proven(spark, tmp_path):
 def test_it_needs_logs(capsys):
     assert cli.run(["init"]) == 2
     assert "--bootstrap-server" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_it_finds_the_id_in_protobuf_and_avro(spark, tmp_path):
+    ids = [f"ORD-{number}".encode() for number in range(40)]
+    broker = Broker(random.Random(0))
+    # Each value is one string: field 1 in Protobuf, and after its doubled length in Avro.
+    orders = [Rec(None, bytes([0x0A, len(id_)]) + id_) for id_ in ids]
+    invoices = [Rec(None, bytes([2 * len(id_)]) + id_) for id_ in ids]
+    relay(broker, "billing", orders, invoices)
+    broker.write(tmp_path / "logs")
+    (tmp_path / "order.proto").write_text('syntax = "proto3"; message Order { string id = 1; }')
+    invoice = {"type": "record", "name": "Invoice", "fields": [{"name": "order", "type": "string"}]}
+    (tmp_path / "invoice.avsc").write_text(json.dumps(invoice))
+    formats = [
+        {"topic": "billing-in", "schema": "order.proto", "message": "Order"},
+        {"topic": "billing-out", "schema": "invoice.avsc"},
+    ]
+    (tmp_path / "audit.yaml").write_text(yaml.dump({"gate": {"records": {"formats": formats}}}))
+    draft = run_init("--input", tmp_path / "logs", "--conf", tmp_path / "audit.yaml")
+    assert read_entries(draft)["billing"]["by"] == {"input": "value.id", "output": "value.order"}
