@@ -10,7 +10,6 @@ import pytest
 import kafka_transaction_audit as kta
 from jobs import cli
 from pipeline.model.finding import Finding
-from pipeline.model.installation import LAUNCHER
 from pipeline.report import page
 from pipeline.report.applications.read import (
     EARLIER_VERSION,
@@ -162,8 +161,9 @@ def test_page_terminal_and_notebook_say_the_same(output, capsys):
         assert has_facts(text, 14)
         assert "None" not in text
     assert application._repr_html_().count("stroke-dasharray") == 3
-    # A command stays on one line, so that it can be copied.
-    assert max(len(line) for line in shown.splitlines() if LAUNCHER not in line) <= 80
+    # The command that drafts a declaration stays on one line, so that it can be copied.
+    lines = shown.replace(view.declaration.command, "").splitlines()
+    assert max(len(line) for line in lines if not line.startswith("Next")) <= 80
     assert has_facts(str(application), "1,200")
 
 

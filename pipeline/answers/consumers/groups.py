@@ -20,40 +20,39 @@ import pyarrow.compute as pc
 from pipeline.answers.answer import Aside, Cause, Fact, Part, Word, weigh
 from pipeline.answers.consumers.aborted_input import describe_aborted_input
 from pipeline.answers.consumers.group_history import (
-    AUTO_RESET,
     REWIND_CLASSES,
     Key,
     choose_tool,
     describe_rebalances,
     describe_removals,
     describe_rewinds,
-    examine_commit,
     find_log_start,
     read_generations,
     read_newest,
 )
 from pipeline.answers.consumers.offset_causes import (
-    BELOW_START_CAUSES,
-    BEYOND_END_CAUSES,
     SMALL_LAG_CAUSES,
     STOP_AT_MARKER_CAUSES,
     WITHOUT_MEMBER_CAUSES,
     Commit,
     Lag,
 )
+from pipeline.answers.consumers.positions import (
+    Position,
+    check_positions,
+    describe_partition,
+    locate_commits,
+)
 from pipeline.answers.copy_tables import CopyTables
 from pipeline.answers.expired_rows import describe_counted_logs, describe_expired
-from pipeline.answers.logs.contents import Content, Contents, count_contents, describe_contents
-from pipeline.answers.logs.deleted_markers import select_only_markers
+from pipeline.answers.logs.contents import Content
 from pipeline.answers.logs.partitions import (
     MAX_PARTITIONS,
     cite_finding,
     describe_pending,
     find_pending_writers,
-    find_stable_range,
     is_partly_read,
     list_warnings,
-    name_marker,
 )
 from pipeline.answers.logs.records import describe_next_data
 from pipeline.answers.overview import select_unusual
@@ -108,41 +107,6 @@ _PAST_BLOCKER_CAUSES: tuple[Cause[None], ...] = (
 )
 
 
-class _Position(NamedTuple):
-    """A commit for a copied partition, with the marker at its offset and what the log holds from there on."""
-
-    commit: Row
-    replica: Row
-    marker: Row | None
-    left: Contents
-
-    @property
-    def offset(self) -> int:
-        return int(self.commit["committed_offset"])
-
-    @property
-    def lag(self) -> int:
-        return int(self.replica["log_end_offset"] - self.offset)
-
-    @property
-    def hidden_count(self) -> int:
-        """How many of the remaining offsets are markers or aborted records."""
-        return self.left.counts[Content.MARKER] + self.left.counts[Content.ABORTED]
-
-    @property
-    def has_records_left(self) -> bool:
-        return bool(self.left.counts[Content.READABLE])
-
-    @property
-    def is_done(self) -> bool:
-        return self.hidden_count == self.lag
-
-    @property
-    def is_at_last_record(self) -> bool:
-        is_at_record = self.left.next_data == (self.offset, Content.READABLE)
-        return is_at_record and self.hidden_count == self.lag - 1
-
-
 class _Group(NamedTuple):
     """What a copy holds about one group.
 
@@ -160,7 +124,7 @@ class _Group(NamedTuple):
     tool: GroupTool
     generations: Sequence[Row]
     commits: dict[Key, Row]
-    positions: dict[Key, _Position]
+    positions: dict[Key, Position]
     troubles: dict[Key, list[Part]]
     former_topics: set[str | None]
     outcome_counts: Mapping[str, int]
@@ -201,7 +165,7 @@ def _read_group(copy: CopyTables, name: str) -> _Group | None:
         return None
     newest = read_newest(copy, name, ["materialised", "deleted", "no_group"])
     commits = {key: row for key, row in newest.items() if row["outcome"] == "materialised"}
-    positions = _locate(copy, commits)
+    positions = locate_commits(copy, commits)
     findings = [finding for finding in copy.findings if finding.group_id == name]
     former_topics = {finding.topic for finding in findings if finding.is_of(FORMER_INPUT)}
     present = {
@@ -215,7 +179,7 @@ def _read_group(copy: CopyTables, name: str) -> _Group | None:
         generations=generations,
         commits=commits,
         positions=positions,
-        troubles=_check_positions(copy, name, present),
+        troubles=check_positions(copy, name, present),
         former_topics=former_topics,
         outcome_counts=copy.count_values(silver.COMMITTED_OFFSET, "outcome", group_id=[name]),
         findings=findings,
@@ -263,12 +227,12 @@ def _cite_waits(group: _Group) -> Iterator[Fact]:
             yield fact._replace(text=text)
 
 
-def _list_stuck_positions(group: _Group) -> list[_Position]:
+def _list_stuck_positions(group: _Group) -> list[Position]:
     stuck = {row.partition_name for row in group.waits if row.is_of(STUCK_GROUP, STUCK_PARTITION)}
     return [row for row in group.positions.values() if name_partition(row.replica) in stuck]
 
 
-def _explain_stops(positions: Sequence[_Position]) -> Iterator[Part]:
+def _explain_stops(positions: Sequence[Position]) -> Iterator[Part]:
     """Takes the positions in which the group stands still although records wait."""
     if places := [f"{name_partition(row.replica)}@{row.offset}" for row in positions if row.marker]:
         effect = f"the group stands still at a marker ({join_some(places)})"
@@ -309,7 +273,7 @@ def _check_last_commit(copy: CopyTables, group: _Group) -> Iterator[Part]:
         )
 
 
-def _has_old_records(copy: CopyTables, position: _Position) -> bool:
+def _has_old_records(copy: CopyTables, position: Position) -> bool:
     """A client that commits one offset too low always leaves one record, so that one does not count."""
     if position.left.next_data is None or position.is_at_last_record:
         return False
@@ -344,7 +308,7 @@ def _describe_partitions(copy: CopyTables, group: _Group) -> Iterator[Fact]:
         group.commits, key=lambda key: (key not in copy.blockers, key not in group.troubles, key)
     )
     for key in keys[:MAX_PARTITIONS]:
-        yield _describe_partition(copy, group.commits[key], group.positions.get(key))
+        yield describe_partition(copy, group.commits[key], group.positions.get(key))
     if len(keys) > MAX_PARTITIONS:
         yield Fact("", f"... and {len(keys) - MAX_PARTITIONS:,} more in silver.committed_offset.")
     uncommitted = [finding for finding in group.waits if finding.is_of(NO_COMMIT)]
@@ -367,7 +331,7 @@ def _describe_history(copy: CopyTables, group: _Group, warnings: Sequence[Fact])
     yield from describe_expired(copy, cut_logs)
 
 
-def _list_free_positions(copy: CopyTables, group: _Group) -> list[_Position]:
+def _list_free_positions(copy: CopyTables, group: _Group) -> list[Position]:
     """Returns the positions in the group's present input at which nothing is known to stand in its way."""
     troubled = {*group.explained_partitions, *group.troubles, *copy.blockers}
     return [
@@ -433,7 +397,7 @@ def _describe_without_members(commits: dict[Key, Row], *, needs_cause: bool) -> 
             yield weigh("offsets were committed without a member", WITHOUT_MEMBER_CAUSES, Commit())
 
 
-def _explain_lag(tool: GroupTool, positions: Sequence[_Position]) -> Iterator[Part]:
+def _explain_lag(tool: GroupTool, positions: Sequence[Position]) -> Iterator[Part]:
     """Explains the lag of the partitions in which nothing else stands in the group's way."""
     done = [position for position in positions if position.is_done]
     if names := [name_partition(position.replica) for position in done if position.lag]:
@@ -458,7 +422,7 @@ def _explain_lag(tool: GroupTool, positions: Sequence[_Position]) -> Iterator[Pa
         yield from _advise_on_unread_records(tool, behind)
 
 
-def _advise_on_unread_records(tool: GroupTool, behind: Sequence[_Position]) -> Iterator[Part]:
+def _advise_on_unread_records(tool: GroupTool, behind: Sequence[Position]) -> Iterator[Part]:
     for position in list(filter(_is_before_aborts, behind))[:MAX_NAMED]:
         following = describe_next_data(position.replica, position.offset, position.left)
         text = (
@@ -475,39 +439,11 @@ def _advise_on_unread_records(tool: GroupTool, behind: Sequence[_Position]) -> I
     )
 
 
-def _is_before_aborts(position: _Position) -> bool:
+def _is_before_aborts(position: Position) -> bool:
     if position.left.next_data is None or not position.left.counts[Content.ABORTED]:
         return False
     next_offset, _ = position.left.next_data
     return next_offset > position.offset + 1
-
-
-def _locate(copy: CopyTables, commits: dict[Key, Row]) -> dict[Key, _Position]:
-    replicas = {
-        copy.partitions[key]["replica_id"]: key for key in commits if key in copy.partitions
-    }
-    offsets = {replica_id: commits[key]["committed_offset"] for replica_id, key in replicas.items()}
-    left = count_contents(
-        copy,
-        {
-            id_: find_stable_range(copy, copy.partitions[key], offsets[id_])
-            for id_, key in replicas.items()
-        },
-    )
-    markers = {
-        row["replica_id"]: row
-        for row in copy.read(
-            bronze.BATCH,
-            pc.field("is_control"),
-            replica_id=list(offsets),
-            base_offset=set(offsets.values()),
-        )
-        if row["base_offset"] == offsets[row["replica_id"]]
-    }
-    return {
-        key: _Position(commits[key], copy.partitions[key], markers.get(id_), left[id_])
-        for id_, key in replicas.items()
-    }
 
 
 def _describe_blocks(copy: CopyTables, group: str, commits: dict[Key, Row]) -> Iterator[Part]:
@@ -592,139 +528,3 @@ def _cite_other_offsets(copy: CopyTables, group: _Group) -> Iterator[Fact]:
                 text=f"The group's offsets may depend on which broker is its coordinator. {fact.text}"
             )
             return
-
-
-def _check_positions(
-    copy: CopyTables, group: str, positions: Mapping[Key, _Position]
-) -> dict[Key, list[Part]]:
-    """Only the first troubles are printed, so those that have cost no record come last."""
-    offsets = {key: position.offset for key, position in positions.items()}
-    harmless = select_only_markers(copy, offsets)
-    troubles = {
-        key: trouble
-        for key, position in positions.items()
-        if key not in harmless and (trouble := _check_position(copy, group, position))
-    }
-    return troubles | {
-        key: _describe_deleted_markers(copy, group, positions[key]) for key in sorted(harmless)
-    }
-
-
-def _check_position(copy: CopyTables, group: str, position: _Position) -> list[Part]:
-    """Says what may keep a consumer from continuing at a committed offset."""
-    offset = position.offset
-    replica = position.replica
-    marker = position.marker
-    stands = f"Group {group} has committed offset {offset} of {name_partition(replica)}"
-    if offset < 0:
-        return [
-            Fact(Word.WARNING, f"{stands}, which stands for no offset. {AUTO_RESET}", "no_offset")
-        ]
-    if offset < copy.find_start(replica):
-        return _describe_below_start(copy, position, stands)
-    if position.lag < 0:
-        return _describe_beyond_end(copy, position, stands)
-    segments = copy.segments[replica["replica_id"]]
-    ends_segment = any(row["last_offset"] == offset for row in segments)
-    if marker and ends_segment and position.has_records_left:
-        text = (
-            f"{stands}, which is {name_marker(marker)} at the end of a segment. A fetch at that offset returns no "
-            "record, and some clients do not step over the marker."
-        )
-        advice = (
-            "If the group does not move, update its client library. You can also set its offset in "
-            f"{name_partition(replica)} to {offset + 1}, which skips no record."
-        )
-        return [Fact(Word.WARNING, text, "marker_ends_segment"), Step(advice, kind="pass_marker")]
-    return []
-
-
-def _describe_beyond_end(copy: CopyTables, position: _Position, stands: str) -> list[Part]:
-    replica = position.replica
-    text = (
-        f"{stands}, but the copied log ends at {replica['log_end_offset']}. So its lag is negative."
-    )
-    if replica["is_one_instant"]:
-        text += (
-            f" If a consumer starts now, {AUTO_RESET} If the log grows past that offset first, the consumer "
-            "skips the records before it."
-        )
-    return [
-        Fact(Word.WARNING if replica["is_one_instant"] else Word.UNKNOWN, text, "beyond_end"),
-        weigh(
-            "the offset is beyond the end of the log",
-            BEYOND_END_CAUSES,
-            examine_commit(copy, position.commit),
-        ),
-    ]
-
-
-def _describe_below_start(copy: CopyTables, position: _Position, stands: str) -> list[Part]:
-    offset = position.offset
-    replica = position.replica
-    start = copy.find_deleted_below(replica)
-    if offset >= start:
-        text = (
-            f"{stands}, but the copied log starts at {copy.find_start(replica)}. The older offsets may still exist, "
-            "in tiered storage or in segments that were not copied."
-        )
-        return [Fact(Word.UNKNOWN, text, "before_copy")]
-    text = (
-        f"{stands}, but the log starts at {start}. The log no longer holds "
-        f"{format_count(start - offset, 'offset')} ({offset} to {start - 1}) that the group had not committed as "
-        f"read. {AUTO_RESET}"
-    )
-    advice = (
-        "Decide where the group should continue. With auto.offset.reset=latest, it also skips all records that "
-        "are still in the log."
-    )
-    return [
-        Fact(Word.REMOVED, text, "below_start"),
-        weigh("the older offsets are gone", BELOW_START_CAUSES, evidence=True),
-        Step(advice, kind="choose_offset"),
-    ]
-
-
-def _describe_deleted_markers(copy: CopyTables, group: str, position: _Position) -> list[Part]:
-    offset = position.offset
-    name = name_partition(position.replica)
-    start = copy.find_deleted_below(position.replica)
-    text = (
-        f"Group {group} has missed no record between its offset {offset} and the start of {name} at {start}. An "
-        f"earlier audit saw only markers there. But its offset is now out of range, so {AUTO_RESET}"
-    )
-    advice = (
-        "With auto.offset.reset=latest, the group skips the records that arrive before it fetches again. With none, "
-        "it fails. To prevent both, set its offset to the start of the log wherever only markers were deleted. That "
-        "skips no record."
-    )
-    return [Fact(Word.WARNING, text, "deleted_markers"), Step(advice, kind="pass_marker")]
-
-
-def _describe_partition(copy: CopyTables, commit: Row, position: _Position | None) -> Fact:
-    """The lag counts offsets, as in kafka-consumer-groups.sh. What these offsets hold is said separately."""
-    text = f"{name_partition(commit)}: committed offset {commit['committed_offset']}"
-    if position is None:
-        return Fact("Partition", f"{text}. The partition is not in the copy.", "not_copied")
-    if position.offset < 0:
-        return Fact("Partition", f"{text}, which is no position. Its lag is unknown.", "no_offset")
-    text += f", log end {position.replica['log_end_offset']}, lag {position.lag:,}."
-    if blocker := copy.blockers.get((commit["topic"], commit["partition"])):
-        verb = "may be" if may_have_unread_marker(copy, blocker) else "is"
-        text += f" It {verb} blocked at offset {blocker['last_stable_offset']}."
-    if position.lag > 0:
-        replica = position.replica
-        start = max(position.offset, copy.find_deleted_below(replica))
-        contents = describe_contents(position.left.counts)
-        if replica["is_damaged"] or start < copy.find_start(replica):
-            text += (
-                f" It is unknown how much is left to read. The part that was read holds {contents}."
-            )
-        else:
-            text += f" Left to read: {contents}."
-    is_before_blocker = blocker and position.offset <= blocker["last_stable_offset"]
-    if is_before_blocker and position.left.counts[Content.WAITING]:
-        text += " The records that are held back include those of the open transaction itself."
-    if position.marker:
-        text += f" Offset {position.offset} is {name_marker(position.marker)}."
-    return Fact("Partition", text, "on_marker" if position.marker else "")

@@ -226,7 +226,7 @@ def test_a_message_names_the_file_and_the_place_but_no_value(read, content, name
         pytest.param(
             "a.jsonl",
             write_json(SENDS) + '{"a":' * 5000 + "1" + "}" * 5000,
-            "100 levels of objects in line 3",
+            "500 levels of objects in line 3",
             id="deep",
         ),
         ("a.jsonl", write_json(SENDS).replace('"id"', '"key"'), "key, time"),

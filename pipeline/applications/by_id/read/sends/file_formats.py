@@ -34,7 +34,7 @@ _TAIL_BYTES = 4
 """Enough for a line end in any encoding."""
 _MAX_TITLE_LINES = 50
 _SAMPLED_LINES = 200
-_MAX_DEPTH = 100
+_MAX_DEPTH = 500
 _DECORATION = r"\s*(\(\d+ rows?\)|```\w*)?\s*"
 """A line that is no row: it is empty, the count below a result of psql, or a fence of Markdown."""
 _VERIFIABLE_EVENT = '"producer_send_'
