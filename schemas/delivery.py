@@ -425,6 +425,7 @@ DELIVERY = Table(
         ),
         Column("first_awaited_offset", "long", "With `by`, the first of them.", True),
         Column("last_awaited_offset", "long", "The last of them.", True),
+        _count("partly_awaited", "Those of them whose id has outputs, but too few."),
         _count(
             "excused",
             "At most so many records in `compared_ranges` had no output, because it may have been removed.",

@@ -122,6 +122,7 @@ class Delivery(NamedTuple):
     awaited_count: int | None = None
     first_awaited_offset: int | None = None
     last_awaited_offset: int | None = None
+    partly_awaited_count: int | None = None
     excused_count: int | None = None
     excused_end_offset: int | None = None
     candidate_count: int | None = None

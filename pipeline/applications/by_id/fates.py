@@ -71,6 +71,8 @@ class ComparisonSign(StrEnum):
     """Those that it has removed from there on."""
     COMPACTED_REPEAT = "compacted_repeat"
     """In runs: like `RecordFault.REPEATED`, but the cleaner may have removed further input with the same id."""
+    OLDER_REPEAT = "older_repeat"
+    """A further output of an id that also has one below `LogWindow.older_below`. It is no `RecordFault.REPEATED`."""
     GONE = "gone"
     """Output that the broker has removed since its headers were fetched. Only `last_offset` has a meaning."""
 
@@ -104,7 +106,7 @@ class InputFate(StrEnum):
     MAYBE_REMOVED = "maybe_removed"
     """By id, in runs: due input whose output is missing, and may have been removed. See `LogWindow.uncut_from`."""
     REPAIRED = "repaired"
-    """By id, in runs: input in `LogWindow.watched` that has its output."""
+    """By id, in runs: input in `LogWindow.watched` that has its output. It is exact if that output is new."""
     UNCHECKED = "unchecked"
     """Input in `LogWindow.due` that cannot be compared, such as a tombstone if the id is in the value."""
     DROPPED = "dropped"

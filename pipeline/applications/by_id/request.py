@@ -29,6 +29,7 @@ class LogWindow(NamedTuple):
         decided_below, seen_below: An earlier run has decided the log below the first, and seen it below the second.
         uncut_from: The output of an earlier input record may have been removed.
         needs_first_output: That also holds for a later record, unless one before it was delivered.
+        older_below: An output below this offset may belong to input that retention has deleted.
         watched: The input of which the result names each record that has its output.
         fields: This side's parts of `same`.
     """
@@ -46,6 +47,7 @@ class LogWindow(NamedTuple):
     seen_below: int = 0
     uncut_from: int = 0
     needs_first_output: bool = False
+    older_below: int = 0
     watched: range = range(0)
     fields: tuple[str, ...] = ()
 

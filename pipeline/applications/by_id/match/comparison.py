@@ -59,6 +59,8 @@ _COUNTS_OF_ID = {
     "due_outputs": f"is_target AND {_IS_DUE}",
     # The cleaner may have removed further inputs with their id.
     "compacted_inputs": "NOT is_target AND hole_sign IS NOT NULL",
+    "older_outputs": "is_target AND offset < older_below",
+    "new_inputs": f"{_IS_INPUT} AND offset >= counted_below",
     "repeats": f"{_IS_INPUT} AND is_repeat AND position > 1",
     "passed_repeats": f"{_IS_INPUT} AND is_repeat AND position > 1 AND zone != {Zone.PENDING}",
 }
@@ -81,21 +83,25 @@ _HAS_EACH_ATTEMPT = "((in_source = 1 AND in_target > most * in_aborted) IS TRUE)
 _IS_REPEAT = (
     f"IF(is_target, {_IS_DUE} AND number > allowed, NOT is_aborted AND number = 1 AND surplus > 0)"
 )
+# An output that an earlier run has seen with the same input is not that of a deleted record.
+_MAY_BE_OLDER = "(older_outputs > 0 AND (earlier_outputs = 0 OR new_inputs > 0))"
 _FATES_OF_EVENT: dict[Fate, str] = {
     RecordFault.LOST: f"{_IS_INPUT} AND {_IS_DUE} AND {_IS_LOST}",
     # The output of an earlier or a pending input may stand in for a missing one.
     InputFate.AMBIGUOUS: f"""{_IS_INPUT} AND {_IS_DUE} AND NOT ({_IS_LOST}) AND (
         earlier_inputs + early_elsewhere > 0 AND in_target < least * {_PASSED}
         OR in_target > least * {_PASSED} AND in_target < least * {_EVENTS})""",
-    RecordFault.REPEATED: f"compacted_inputs = 0 AND {_IS_REPEAT}",
-    ComparisonSign.COMPACTED_REPEAT: f"compacted_inputs > 0 AND {_IS_REPEAT}",
+    RecordFault.REPEATED: f"NOT {_MAY_BE_OLDER} AND compacted_inputs = 0 AND {_IS_REPEAT}",
+    ComparisonSign.COMPACTED_REPEAT: f"NOT {_MAY_BE_OLDER} AND compacted_inputs > 0 AND {_IS_REPEAT}",
+    ComparisonSign.OLDER_REPEAT: f"{_MAY_BE_OLDER} AND is_target AND {_IS_REPEAT}",
     RecordFault.ABORTED: f"""is_aborted AND {_IS_DUE} AND compacted_inputs = 0
         AND in_target > IF(number + open_inputs = 1, 0, most * (number + open_inputs - 1))""",
     RecordFault.UNEXPECTED: f"""is_target AND {_IS_DUE} AND in_source + in_aborted = 0 AND stray_inputs = 0
         AND (most IS NULL OR number <= allowed)""",
     FaultCandidate.LOST: f"""{_IS_INPUT} AND {_IS_DUE} AND NOT {_IS_EXACT_LOSS}
         AND in_target < least * (due_inputs - passed_repeats) AND early_elsewhere = 0""",
-    FaultCandidate.REPEATED: f"NOT is_aborted AND topic IS NOT NULL AND NOT {_IS_EXACT_REPEAT} AND surplus > 0",
+    FaultCandidate.REPEATED: f"""NOT is_aborted AND topic IS NOT NULL AND NOT {_IS_EXACT_REPEAT} AND surplus > 0
+        AND NOT {_MAY_BE_OLDER}""",
     FaultCandidate.ABORTED: f"""is_aborted AND {_IS_DUE} AND NOT {_IS_EXACT_ABORTED} AND NOT {_HAS_EACH_ATTEMPT}
         AND in_target > IF(in_source + open_inputs = 0, 0, most * (in_source + open_inputs))""",
     InputFate.DROPPED: f"{_IS_DROPPED} AND counted_below IS NOT NULL",
@@ -142,6 +148,7 @@ _IS_EXACT = f"""CASE fate
   WHEN '{RecordFault.REPEATED}' THEN {_IS_EXACT_REPEAT}
   WHEN '{ComparisonSign.COMPACTED_REPEAT}' THEN {_IS_EXACT_REPEAT}
   WHEN '{RecordFault.ABORTED}' THEN {_IS_EXACT_ABORTED}
+  WHEN '{InputFate.REPAIRED}' THEN earlier_outputs < in_target
   ELSE fate NOT IN {_CANDIDATES} END"""
 _REMARK = f"""CASE fate
   WHEN '{ComparisonSign.UNDECODED}' THEN remark

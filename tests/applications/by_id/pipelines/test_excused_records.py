@@ -322,6 +322,46 @@ def test_a_pending_record_with_a_shared_id_is_not_decided(compacted_nights):
     assert compacted_nights[0].list_obstacles("twins") == {"undecided"}
 
 
+@pytest.fixture(scope="module")
+def twin_nights(spark, tmp_path_factory):
+    """A few input records have the id of another."""
+    broker, root = Broker(random.Random(0)), tmp_path_factory.mktemp("twins")
+    cut = Relay(broker, "cut").relay("ab")
+    cut.expire(cut.input).relay("bcdefghijklm")
+    waiting = Relay(broker, "waiting").relay("abcdefghijklm")
+    thinned = Relay(broker, "thinned").relay("abcdefghijklm").receive("m").commit()
+    broker.now_ms += 3 * MAX_DELAY_MS
+    cut.relay("nop").write("o")
+    broker.now_ms += 3 * MAX_DELAY_MS
+    waiting.receive("m").commit()
+    first = Night(spark, root, [cut, waiting, thinned])
+
+    waiting.expire(waiting.input).relay("n")
+    thinned.clean(thinned.input, 13).relay("n")
+    broker.now_ms += 3 * MAX_DELAY_MS
+    return first, Night(spark, root, [waiting, thinned])
+
+
+def test_an_output_among_those_of_deleted_input_proves_no_repeat(twin_nights):
+    finding = twin_nights[0].findings["cut"]["repeated"]
+    assert (finding["record_count"], finding["certainty"]) == (1, "proven")
+    assert [record[2] for record in finding["records"]] == [17]
+    assert twin_nights[0].list_obstacles("cut") == {"ambiguous"}
+
+
+def test_the_output_of_an_older_record_does_not_end_the_wait_of_its_twin(twin_nights):
+    assert not twin_nights[0].findings["waiting"]
+    finding = twin_nights[1].findings["waiting"]["lost"]
+    assert (finding["record_count"], finding["certainty"]) == (1, "consistent_with")
+    assert [record[2] for record in finding["records"]] == [13]
+
+
+def test_the_cleaner_does_not_repair_the_loss_of_a_twin(twin_nights):
+    assert describe_loss(twin_nights[0], "thinned") == (1, [12, 13])
+    assert describe_loss(twin_nights[1], "thinned") == (1, [12, 13])
+    assert twin_nights[1].findings["thinned"]["lost"]["status"] == "open"
+
+
 def test_a_repeated_run_id_keeps_the_waiting_and_the_lost_records(spark, tmp_path):
     broker = Broker(random.Random(0))
     stalled = Relay(broker, "stalled").relay("ab").receive(*"cde")

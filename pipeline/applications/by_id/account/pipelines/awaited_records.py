@@ -75,7 +75,9 @@ class AwaitedRecords:
         self._judgement = judgement
         self.lost: dict[Partition, Awaited] = {}
         self._undecided: dict[Partition, Awaited] = {}
-        self._is_only_likely = False
+        self._candidates: dict[Partition, range] = {}
+        self._is_each_lost = True
+        self._unproven_cause: MissingCause | None = None
         windows = judgement.windows
         entry = windows.entry
         # A deleted row leaves no trace.
@@ -86,20 +88,31 @@ class AwaitedRecords:
         }
         if not expired:
             return
-        count_unkept = partial(
-            accounting.count_unkept,
-            sum(own.record_count for own in expired.values()),
-            unpaired_count=self._count_new_unpaired(result),
+        gone_count = sum(own.record_count for own in expired.values())
+        # The output that such an id had may be that of the waiting record, and the older one may lack its own.
+        partly_count = sum(
+            windows.earlier.inputs[log.key].partly_awaited_count or 0 for log in expired
         )
-        proven_count = count_unkept(unread_count=self._count_unread(is_proof=True))
-        left_count = proven_count or count_unkept(unread_count=self._count_unread(is_proof=False))
-        self._is_only_likely = not proven_count
+        count_unkept = partial(
+            accounting.count_unkept, unpaired_count=self._count_new_unpaired(result)
+        )
+        proven_count = count_unkept(
+            gone_count - partly_count, unread_count=self._count_unread(is_proof=True)
+        )
+        left_count = proven_count
+        if not proven_count:
+            left_count = count_unkept(gone_count, unread_count=self._count_unread(is_proof=False))
+            self._unproven_cause = (
+                MissingCause.MAYBE_DUPLICATE if partly_count else MissingCause.MAYBE_OUTPUT_REMOVED
+            )
+        self._is_each_lost = left_count == gone_count
         for log, own in expired.items():
             own = own._replace(record_count=min(own.record_count, left_count))
             left_count -= own.record_count
             passed = 0
             if judgement.can_prove_loss:
                 passed = windows.timeline.find_passed(log, is_proven=True)
+            self._candidates[log.key] = range(own.offsets.start, min(own.offsets.stop, passed))
             if (lost := own.select(0, passed)).record_count:
                 self.lost[log.key] = lost
             rest = range(max(own.offsets.start, passed), own.offsets.stop)
@@ -109,24 +122,32 @@ class AwaitedRecords:
     def get_awaited(self, key: Partition) -> Awaited:
         """Returns what the next run has to decide."""
         judgement = self._judgement
-        extent = judgement.find_extent(InputFate.AWAITED, key)
-        present = Awaited(extent, judgement.count(InputFate.AWAITED, key))
+        totals = [
+            total
+            for fate in (InputFate.AWAITED, InputFate.MAYBE_AWAITED)
+            for total in judgement.list_totals(fate, key)
+        ]
+        extent = range(
+            min((total.first_offset for total in totals), default=0),
+            max((total.last_offset + 1 for total in totals), default=0),
+        )
+        present = Awaited(extent, sum(total.record_count for total in totals))
         return self._undecided.get(key, Awaited()).add(present)
 
     def describe_losses(self, run: ActiveRun) -> DataFrame | None:
         """Returns `ranges.COLUMNS`."""
+        if not self.lost:
+            return None
         entry = self._judgement.windows.entry
-        cause = choose_cause(self._judgement, self.lost)
-        if self._is_only_likely:
-            cause = MissingCause.MAYBE_OUTPUT_REMOVED
+        cause = self._unproven_cause or choose_cause(self._judgement, self.lost)
         exact = {
             key: own.offsets
             for key, own in self.lost.items()
-            if len(own.offsets) == own.record_count
+            if self._is_each_lost and len(own.offsets) == own.record_count
         }
         others = {key: own for key, own in self.lost.items() if key not in exact}
         stand_ins = {key: own.offsets[: own.record_count] for key, own in others.items()}
-        candidates = {key: own.offsets for key, own in others.items()}
+        candidates = {key: own for key, own in self._candidates.items() if own and key not in exact}
         parts = [
             label(entry, make_zones(run.spark, {"": zone}), effect, why, is_exact=zone is exact)
             for zone, effect, why in (
@@ -136,7 +157,7 @@ class AwaitedRecords:
             )
             if zone
         ]
-        return unite(parts) if parts else None
+        return unite(parts)
 
     def _find_expired(self, log: Log) -> Awaited:
         """Records before the start of the pipeline need no output, nor do those that only the cleaner has removed."""

@@ -36,19 +36,22 @@ def carry_losses(
     cause = F.coalesce("cause", F.lit(MissingCause.NEVER_ARRIVED.value)).alias("cause")
     losses = stored.where(is_lost & ~F.expr(_IS_BEYOND_REMOVED))
     candidates = stored.where(F.col("effect") == FaultCandidate.LOST.value)
+    repaired = result.where(F.col("fate") == InputFate.REPAIRED.value)
     layers: dict[str, DataFrame | Zone] = {
         "lost": losses.select(*RANGE, F.struct(cause, "is_exact").alias("note")),
         "candidate": candidates.where(_IS_BEYOND_REMOVED).select(RANGE),
         "unproven_candidate": candidates.where(_IS_OF_UNPROVEN_LOSS).select(RANGE),
-        "repaired": result.where(F.col("fate") == InputFate.REPAIRED.value).select(RANGE),
+        "repaired": repaired.select(*RANGE, F.struct("is_exact").alias("note")),
         "carried": {key: range(judgement.find_firm_start(key)) for key in windows.earlier.inputs},
     }
     pieces = keep_records(
         overlay(run.spark, layers).where("lost OR candidate OR unproven_candidate")
     )
     is_left = "carried AND NOT repaired"
+    # A stand-in had an output all along. It only looks repaired once the other record with its id is gone.
+    is_repaired = "repaired AND (lost_note.is_exact OR repaired_note.is_exact)"
     parts = [
-        pieces.where(f"lost AND {is_left}").select(
+        pieces.where(f"lost AND carried AND NOT ({is_repaired})").select(
             F.lit(windows.entry.name).alias("group_id"),
             F.lit(windows.entry.output_name).alias("output"),
             F.lit(RecordFault.LOST.value).alias("effect"),

@@ -282,6 +282,7 @@ class PipelineJudgement:
         )
         if (self.count(InputFate.AMBIGUOUS) or may_hide_loss) and self.has_shared_ids:
             self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
+        self._note_older_repeats()
         self.doubt = self.doubt or self.fields.doubt
         for fate in RecordFault:
             if fate not in self._unproven:
@@ -291,6 +292,19 @@ class PipelineJudgement:
             if fate in with_stand_ins:
                 totals = self._totals[candidates]
                 self.proven += [ProvenPart(total, _ALL, is_exact=False) for total in totals]
+
+    def _note_older_repeats(self) -> None:
+        totals = self._totals[ComparisonSign.OLDER_REPEAT]
+        if not totals or self._entry.delivery == "at_least_once":
+            return
+        first = min(totals)
+        records = format_count(self.count(ComparisonSign.OLDER_REPEAT), "record")
+        self._note(
+            DeliveryObstacle.AMBIGUOUS,
+            f"its output has a further copy of an id in {records}, such as offset {first.first_offset} of "
+            f"{first.topic}-{first.partition}. That is a repeat, unless retention has deleted an input record with "
+            "the same id. Check with the producer of the input whether it has sent that id twice",
+        )
 
     @cached_property
     def fields(self) -> FieldProofs:

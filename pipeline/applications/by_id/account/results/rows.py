@@ -147,7 +147,9 @@ def _add_awaited(
     row = row._replace(awaited_count=count)
     if count and judgement.windows.entry.compares_ids:
         return row._replace(
-            first_awaited_offset=offsets.start, last_awaited_offset=offsets.stop - 1
+            first_awaited_offset=offsets.start,
+            last_awaited_offset=offsets.stop - 1,
+            partly_awaited_count=judgement.count(InputFate.MAYBE_AWAITED, log.key),
         )
     return row
 

@@ -187,7 +187,9 @@ class PipelineWindows:
             return False
         if self.entry.same and not self._has_compared_older_fields:
             return False
-        if any(row.has_shared_ids for row in self.earlier.inputs.values()):
+        if any(
+            row.has_shared_ids or row.partly_awaited_count for row in self.earlier.inputs.values()
+        ):
             return False  # The output of an older record would hide the loss of a new one.
         return all(log.start <= self.earlier.get_due_offset(log) for log in self.inputs)
 
@@ -447,6 +449,7 @@ class PipelineWindows:
             first_read = log.first_readable
         first_due = max(first_read, state.due_offset if state else 0)
         decided_end, seen_end = self.earlier.get_borders(log)
+        may_have_twins = is_whole and not self.entry.deduplicates
         return LogWindow(
             replica_id=log.replica_id,
             topic=log.topic,
@@ -457,5 +460,6 @@ class PipelineWindows:
             whole_from=log.start,
             decided_below=decided_end,
             seen_below=seen_end,
+            older_below=self.timeline.find_older_end(log) if may_have_twins else 0,
             fields=tuple(field.output for field in self.entry.same),
         )

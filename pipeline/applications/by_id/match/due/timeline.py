@@ -309,9 +309,32 @@ class Timeline:
         cut_inputs = [log for log in self._inputs if log.start]
         if not cut_inputs:
             return 0
-        passed_ms = max(map(self._find_passed_start_ms, cut_inputs)) + self._config.clock_skew_ms
-        later = self._logs.find_offsets_after(self._outputs, passed_ms + self._entry.max_delay)
-        return later.get(output.key, output.end)
+        passed_ms = max(map(self._find_passed_start_ms, cut_inputs))
+        return self._find_first_after_delay(output, passed_ms)
+
+    def find_older_end(self, output: Log) -> int:
+        """Returns the offset below which an output may be that of input which retention has deleted.
+
+        Such a record may have had the id of one that is left, which then looks repeated.
+        """
+        read = (log for log in self._inputs if log.key in self.progress)
+        cut_inputs = [log for log in read if 0 < log.readable_start == log.start]
+        if not cut_inputs:
+            return 0
+        # If the cleaner has removed the commits of that time, the first record that is left has to date the cut.
+        undated = [log for log in cut_inputs if self.progress[log.key].first_offset >= log.start]
+        firsts = self._logs.find_first_writes(undated)
+        written_ms = {replica_id: first.time_ms for replica_id, first in firsts.items()}
+        passed_ms = max(
+            min(self._find_passed_start_ms(log), written_ms.get(log.replica_id, ALWAYS))
+            for log in cut_inputs
+        )
+        return self._find_first_after_delay(output, passed_ms)
+
+    def _find_first_after_delay(self, output: Log, passed_ms: int) -> int:
+        """Returns the first offset that is too new for the input which the pipeline had passed at some time."""
+        written_ms = passed_ms + self._config.clock_skew_ms + self._entry.max_delay
+        return self._logs.find_offsets_after(self._outputs, written_ms).get(output.key, output.end)
 
     def _find_explained_end(self, output: Log, margin_ms: int) -> int:
         """Returns the first offset whose input may have been written after the inputs were copied."""
