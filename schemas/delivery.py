@@ -409,6 +409,14 @@ DELIVERY = Table(
         ),
         Column("decided_end_ms", "long", "That holds before this time.", True),
         Column(
+            "settled_start_ms",
+            "long",
+            "An incremental audit need not read the records of the sends from this time up to `decided_end_ms` again.",
+            True,
+        ),
+        _count("settled_row", "The rows that the source had of those times."),
+        _count("settled_acknowledged", "Those of them that were acknowledged."),
+        Column(
             "misdated_until_ms",
             "long",
             "The latest time of a send that had arrived but was dated after the copy, in this or an earlier run.",

@@ -117,6 +117,9 @@ class Delivery(NamedTuple):
     is_producer: bool | None = None
     decided_start_ms: int | None = None
     decided_end_ms: int | None = None
+    settled_start_ms: int | None = None
+    settled_row_count: int | None = None
+    settled_acknowledged_count: int | None = None
     misdated_until_ms: int | None = None
     checked_since_ms: int | None = None
     awaited_count: int | None = None

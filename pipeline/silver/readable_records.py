@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from pipeline.model.query import Query, Span
+from pipeline.model.query import Query, Select, Span
 from pipeline.replay.log_coverage import ALWAYS
 from pipeline.replay.next_marker import format_next_marker
 from pipeline.silver.facts import Facts
@@ -119,6 +119,10 @@ READABLE = Query(
 
 def count_readable(facts: Facts, wanted: Iterable[Offsets]) -> Mapping[Offsets, Readable]:
     """Counts all in one query. Offsets without a readable record have the defaults of `Readable`."""
+    return select_readable(facts.select, wanted)
+
+
+def select_readable(select: Select, wanted: Iterable[Offsets]) -> Mapping[Offsets, Readable]:
     filled = sorted({offsets for offsets in wanted if offsets.first_offset < offsets.end_offset})
-    rows = facts.select(READABLE, offsets=filled)
+    rows = select(READABLE, offsets=filled)
     return defaultdict(Readable, {row.offsets: row.readable for row in rows})

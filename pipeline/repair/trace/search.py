@@ -219,7 +219,9 @@ def _search_sends(spark: SparkSession, entry: DeclaredApplication, wanted: Event
             first = rows.select(*Send._fields).orderBy("sent_ms", "line").take(MAX_COPIES)
     except (lake.WrongTable, NotComparable) as error:
         return SourceRows((), problem=str(error))
-    return SourceRows(list(map(Send._make, first)), source.has_time_zone, source.version)
+    return SourceRows(
+        list(map(Send._make, first)), source.facts.has_time_zone, source.facts.version
+    )
 
 
 def _search_tables(

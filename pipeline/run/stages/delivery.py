@@ -1,8 +1,11 @@
 """Compares the input of each declared pipeline, and the sends of each declared producer, with its output."""
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
+from enum import Enum, auto
+from functools import partial
+from itertools import chain
 from operator import attrgetter
 
 from pyspark.sql import DataFrame
@@ -18,8 +21,8 @@ from pipeline.applications.by_id.account.pipelines.excuses import excuse_losses,
 from pipeline.applications.by_id.account.pipelines.judgement import PipelineJudgement
 from pipeline.applications.by_id.account.pipelines.known_repeats import (
     hand_on_repeats,
+    list_turns,
     select_own_repeats,
-    select_ready,
 )
 from pipeline.applications.by_id.account.pipelines.open_outputs import find_foreign_transactions
 from pipeline.applications.by_id.account.pipelines.trials import (
@@ -34,19 +37,22 @@ from pipeline.applications.by_id.account.results.rows import (
     describe_pipeline,
     list_rows,
 )
-from pipeline.applications.by_id.account.sends.check import SendCheck, SendResult
+from pipeline.applications.by_id.account.sends.check import SendResult
+from pipeline.applications.by_id.account.sends.producers import Producers, name_declaration
 from pipeline.applications.by_id.account.tables.awaited_rows import find_unkept_rows
 from pipeline.applications.by_id.account.tables.missing_rows import explain_missing_rows
 from pipeline.applications.by_id.account.tables.older_rows import OlderRows, check_older_rows
 from pipeline.applications.by_id.account.tables.table_identity import add_identity
 from pipeline.applications.by_id.fates import RecordFault
-from pipeline.applications.by_id.match.comparison import compare
+from pipeline.applications.by_id.match.comparison import compare, describe_reader
+from pipeline.applications.by_id.match.decoding import Decoded, Reader, decode_logs
 from pipeline.applications.by_id.match.due.due_offsets import PipelineWindows
 from pipeline.applications.by_id.obstacles import NotComparable
 from pipeline.applications.by_id.read.earlier import open_tables
 from pipeline.applications.by_id.read.positions.asked_positions import list_asked
 from pipeline.applications.by_id.read.tables.tables import WrongTable, are_pinned
 from pipeline.applications.by_id.read.topics.logs import OpenTransaction, PipelineLogs
+from pipeline.applications.by_id.request import Request
 from pipeline.model.delivery import Delivery
 from pipeline.model.grouping import group_rows
 from pipeline.run.steps.second_read import find_lost_logs, hide_payloads
@@ -110,15 +116,18 @@ def check_deliveries(run: ActiveRun, begin_stage: Callable[[str], None] = lambda
     last.write()
 
 
-class _Stage:
-    """One attempt to compare the pipelines.
+class _Again(Enum):
+    """How a pipeline has to be compared again."""
 
-    Attributes:
-        unpinned: The pipelines that it has opened, and that have a table without a version to pin.
-    """
+    WITH_WHOLE_LOGS = auto()
+    WITH_OTHER_OFFSETS = auto()
+
+
+class _Stage:
+    """One attempt to compare the pipelines."""
 
     def __init__(self, run: ActiveRun) -> None:
-        self.unpinned: list[DeclaredApplication] = []
+        self._unpinned: list[DeclaredApplication] = []
         self._run = run
         self._logs = PipelineLogs(run.to_facts())
         self._hash_key = make_hash_key()
@@ -127,7 +136,15 @@ class _Stage:
         self._thread_count = 1 if has_rate_limit else _PIPELINES_AT_ONCE
         self._rows: list[Delivery] = []
         self._judgements: list[PipelineJudgement] = []
-        self._producers: list[SendResult] = []
+        self._producers = Producers(
+            run,
+            self._logs,
+            self._hash_key,
+            note_obstacle=self._note_obstacle,
+            map_declarations=self._map,
+        )
+        self._sends: list[SendResult] = []
+        self._decoded: list[Decoded] = []
         self._ranges: list[DataFrame] = []
         self._with_merged_updates: set[PipelineJudgement] = set()
         self._with_unread_log: set[PipelineJudgement] = set()
@@ -139,15 +156,18 @@ class _Stage:
         self._awaited: dict[PipelineJudgement, AwaitedRecords] = {}
         self._repeats: list[tuple[DeclaredApplication, DataFrame]] = []
 
+    @property
+    def unpinned(self) -> list[DeclaredApplication]:
+        """The declarations that it has opened, and that have a table or a file which Spark cannot read again."""
+        return self._producers.list_unpinned() + self._unpinned
+
     def attempt(self, given_up: Sequence[DeclaredApplication] = ()) -> bool:
         """Compares and writes. Returns False if kept rows were lost, and another attempt has to replace the tables."""
         entries = self._run.config.pipelines
         self.give_up([entry for entry in entries if entry in given_up])
         try:
             with watch_records():
-                wanted = [entry for entry in entries if entry not in given_up]
-                self.compare_sends([entry for entry in wanted if entry.producer])
-                self.compare_all(self.plan([entry for entry in wanted if not entry.producer]))
+                self._compare_all([entry for entry in entries if entry not in given_up])
                 with name_subject("counting the results"):
                     self.write()
         except Exception as error:
@@ -160,116 +180,156 @@ class _Stage:
         for entry in entries:
             self._add_obstacle(entry, DeliveryObstacle.EXECUTORS_LOST, _EXECUTORS_LOST)
 
-    def compare_sends(self, entries: Sequence[DeclaredApplication]) -> None:
-        with silence_query_log(), JobThreads(self._thread_count) as pool:
-            checks = list(filter(None, pool.map(self._open_producer, entries)))
-            with self._tune(is_large=any(check.is_large for check in checks)):
-                self._producers = list(filter(None, pool.map(self._compare_producer, checks)))
-        self._ranges += [own.ranges for own in self._producers if own.ranges is not None]
+    def _map[Item, Result](
+        self, work: Callable[[Item], Result], items: Iterable[Item]
+    ) -> list[Result]:
+        return self._logs.queries.map(work, items, at_once=self._thread_count)
 
-    def _open_producer(self, entry: DeclaredApplication) -> SendCheck | None:
-        with self._note_obstacle(entry):
-            check = SendCheck(self._run, self._logs, entry, self._hash_key)
-            if not check.source.is_pinned:
-                self.unpinned.append(entry)
-            return check
-        return None
-
-    def _compare_producer(self, check: SendCheck) -> SendResult | None:
-        with self._note_obstacle(check.entry):
-            result = check.compare()
-            if result.ranges is not None and result.row.repeated_count:
-                self._repeats.append((check.entry, result.ranges))
-            return result
-        return None
-
-    def plan(self, entries: Sequence[DeclaredApplication]) -> list[PipelineWindows]:
+    def _compare_all(self, entries: Sequence[DeclaredApplication]) -> None:
+        """Producers come first, and a pipeline waits for those that may write repeats into its input."""
+        producers = self._producers
         # Both the log and the settings belong to the whole session, so no thread may change them.
-        with silence_query_log(), JobThreads(self._thread_count) as pool:
-            opened = list(filter(None, pool.map(self._open, entries)))
-            is_large = any(own.is_large for own in opened)
-            with self._tune(is_large=is_large):
-                return list(filter(None, pool.map(self._read, opened)))
+        with silence_query_log():
+            producers.open([entry for entry in entries if entry.producer])
+            with self._tune(is_large=producers.is_large):
+                producers.read_sources()
+            turns = list_turns(self._plan([entry for entry in entries if not entry.producer]))
+            if readers := producers.list_readers():
+                requests = [self._make_requests(own, may_continue=True) for own in turns]
+                turns = list(map(list, requests))
+                parcels = self._decode(readers, requests)
+                with self._tune(is_large=producers.is_large):
+                    self._add_sends(producers.compare(parcels))
+            for pipelines in turns:
+                undecided = self._compare(pipelines, may_continue=True)
+                while undecided:
+                    undecided = self._compare(undecided, may_continue=False)
+
+    def _decode(
+        self, readers: dict[int, Reader], turns: list[dict[PipelineWindows, Request]]
+    ) -> DataFrame:
+        """Decodes the logs for the producers, and with them for the first comparison of each pipeline."""
+        of_turns = {
+            number: describe_reader(self._run, list(requests.values()))
+            for number, requests in enumerate(turns, max(readers) + 1)
+        }
+        with name_subject("decoding the records"):
+            parcels = decode_logs(self._run, readers | of_turns, self._hash_key)
+        self._decoded = [
+            Decoded(reader, parcels.where(F.col("reader") == number).drop("reader"))
+            for number, reader in of_turns.items()
+        ]
+        return parcels
+
+    def _add_sends(self, results: list[SendResult]) -> None:
+        self._sends = results
+        entries = {entry.key: entry for entry in self._run.config.pipelines}
+        for own in results:
+            if own.ranges is not None:
+                self._ranges.append(own.ranges)
+                if own.row.repeated_count:
+                    self._repeats.append((entries[own.row.group_id, own.row.output], own.ranges))
+
+    def _plan(self, entries: Sequence[DeclaredApplication]) -> list[PipelineWindows]:
+        opened = list(filter(None, self._map(self._open, entries)))
+        with self._tune(is_large=any(own.is_large for own in opened)):
+            return list(filter(None, self._map(self._read_tables, opened)))
 
     def _open(self, entry: DeclaredApplication) -> PipelineWindows | None:
         with self._note_obstacle(entry):
             foreign = self._foreign_transactions.get(entry.key, ())
             windows = PipelineWindows(self._run, self._logs, entry, self._hash_key, foreign)
             if not are_pinned(windows.tables):
-                self.unpinned.append(entry)
+                self._unpinned.append(entry)
             for key, trial in self._failed_trials[entry.key].items():
                 windows.timeline.limit_trials(key, trial.end_offset)
             return windows
         return None
 
-    def _read(self, windows: PipelineWindows) -> PipelineWindows | None:
+    def _read_tables(self, windows: PipelineWindows) -> PipelineWindows | None:
         with self._note_obstacle(windows.entry):
-            windows.read()
+            windows.read_tables()
             return windows
         return None
 
-    def compare_all(self, waiting: list[PipelineWindows]) -> None:
-        """A pipeline waits for those that may write repeats into its input."""
-        while waiting:
-            ready = select_ready(waiting)
-            waiting = [own for own in waiting if own not in ready]
-            undecided = self.compare(ready, may_continue=True)
-            while undecided:
-                undecided = self.compare(undecided, may_continue=False)
+    def _make_requests(
+        self, pipelines: list[PipelineWindows], *, may_continue: bool
+    ) -> dict[PipelineWindows, Request]:
+        """Leaves out the pipelines that cannot be compared."""
 
-    def compare(
+        def make_request(windows: PipelineWindows) -> Request | None:
+            with self._note_obstacle(windows.entry):
+                hand_on_repeats(windows, self._repeats)
+                windows.select_input(may_continue=may_continue)
+                return windows.make_request(is_whole=bool(windows.is_whole))
+            return None
+
+        with self._tune(is_large=any(own.is_large for own in pipelines)):
+            requests = self._map(make_request, pipelines)
+        return {own: request for own, request in zip(pipelines, requests, strict=True) if request}
+
+    def _compare(
         self, pipelines: list[PipelineWindows], *, may_continue: bool
     ) -> list[PipelineWindows]:
         """Compares all pipelines in one plan. Returns those that need their whole logs, or other offsets."""
-        if not pipelines:
+        requests = self._make_requests(pipelines, may_continue=may_continue)
+        if not requests:
             return []
-        for own in pipelines:
-            hand_on_repeats(own, self._repeats)
-        is_whole = {own: not (may_continue and own.can_continue) for own in pipelines}
-        requests = [own.make_request(is_whole=is_whole[own]) for own in pipelines]
         # The session is tuned for what the ingest has read, which may be far less.
         is_large = any(
             own.is_large and (own.tables or own.entry.selects_records or not may_continue)
-            for own in pipelines
+            for own in requests
         )
-        undecided = []
-        to_plan = []
-        proven = []
-        with (
-            self._tune(is_large=is_large),
-            silence_query_log(),
-            JobThreads(self._thread_count) as pool,
-        ):
+        with self._tune(is_large=is_large):
             with name_subject("matching the records"):
-                result = ranges.keep_result(compare(self._run, requests, self._hash_key))
+                rows = compare(self._run, list(requests.values()), self._hash_key, self._decoded)
+                result = ranges.keep_result(rows)
                 totals = group_rows(ranges.collect_totals(result), attrgetter("request"))
-            decisions = {}
-            for number, own in enumerate(pipelines):
-                judgement = PipelineJudgement(
-                    own, requests[number], totals[number], is_whole=is_whole[own]
-                )
-                trials = self._failed_trials[own.entry.key]
-                with self._note_obstacle(own.entry):
-                    if self._cut_outputs(judgement) or self._skip_foreign_transactions(judgement):
-                        to_plan.append(own.entry)
-                    elif judgement.needs_whole_logs():
-                        undecided.append(own)
-                    elif failed := find_failed_trials(judgement, totals[number], trials):
-                        trials.update(failed)
-                        to_plan.append(own.entry)
-                    else:
-                        rows = result.where(F.col("request") == number)
-                        decisions[judgement] = pool.submit(self._decide, judgement, rows)
-        for judgement, decision in decisions.items():
+            judgements = [
+                PipelineJudgement(own, request, totals[number], is_whole=bool(own.is_whole))
+                for number, (own, request) in enumerate(requests.items())
+            ]
+            are_cut = list(map(self._cut_outputs, judgements))
+
+            def judge(number: int) -> _Again | list[ranges.ProvenPart] | None:
+                if are_cut[number]:
+                    return _Again.WITH_OTHER_OFFSETS
+                own_rows = result.where(F.col("request") == number)
+                return self._judge(judgements[number], totals[number], own_rows)
+
+            outcomes = self._map(judge, range(len(judgements)))
+        again: dict[_Again, list[PipelineWindows]] = defaultdict(list)
+        proven = []
+        for judgement, outcome in zip(judgements, outcomes, strict=True):
             entry = judgement.windows.entry
-            with self._note_obstacle(entry):
-                proven += [(*entry.key, part) for part in decision.result()]
+            if isinstance(outcome, _Again):
+                again[outcome].append(judgement.windows)
+            elif outcome is not None:
+                proven += [(*entry.key, part) for part in outcome]
                 self._judgements.append(judgement)
                 if (repeats := select_own_repeats(self._run, judgement, result)) is not None:
                     self._repeats.append((entry, repeats))
         if proven:
             self._ranges.append(ranges.select_proven(result, proven))
-        return undecided + self.plan(to_plan) if to_plan else undecided
+        to_plan = [own.entry for own in again[_Again.WITH_OTHER_OFFSETS]]
+        return again[_Again.WITH_WHOLE_LOGS] + self._plan(to_plan)
+
+    def _judge(
+        self, judgement: PipelineJudgement, totals: Sequence[ranges.Total], result: DataFrame
+    ) -> _Again | list[ranges.ProvenPart] | None:
+        """Takes the pipeline's rows of the comparison. Returns None if it cannot be compared."""
+        entry = judgement.windows.entry
+        with self._note_obstacle(entry):
+            if self._skip_foreign_transactions(judgement):
+                return _Again.WITH_OTHER_OFFSETS
+            if judgement.needs_whole_logs():
+                return _Again.WITH_WHOLE_LOGS
+            trials = self._failed_trials[entry.key]
+            if failed := find_failed_trials(judgement, totals, trials):
+                trials.update(failed)
+                return _Again.WITH_OTHER_OFFSETS
+            return self._decide(judgement, result)
+        return None
 
     def _cut_outputs(self, judgement: PipelineJudgement) -> bool:
         """Leaves out the output of which only the headers are left. Returns whether there was any."""
@@ -351,31 +411,37 @@ class _Stage:
             faults = self._write_ranges()
         letters = [own.windows.dead_letters for own in self._judgements]
         self._write_united([own.rows for own in letters if own], DEAD_LETTER)
-        missing = [own.missing for own in self._producers if own.missing is not None]
+        missing = [own.missing for own in self._sends if own.missing is not None]
         self._write_united(missing, MISSING_SEND)
         rows = sorted(self._rows, key=attrgetter("group_id", "output"))
-        rows += [own.row for own in self._producers]
-        for own in self._judgements:
-            own_rows = list_rows(
-                own,
-                faults,
-                counter=counter.result(),
-                missing_before=self._missing_before,
-                has_merged_updates=own in self._with_merged_updates,
-                is_log_unread=own in self._with_unread_log,
-                older_rows=self._older_rows[own],
-                awaited=self._awaited[own],
-            )
-            own_rows = add_identity(own, own_rows)
-            own_rows = add_aborted_outputs(self._run, own, own_rows, self._hash_key)
-            rows += add_doubts(own, own_rows, self._failed_trials[own.windows.entry.key])
+        rows += [own.row for own in self._sends]
+        rows += chain(
+            *self._map(partial(self._list_rows, faults, counter.result()), self._judgements)
+        )
         self._run.write_rows(list(map(attrgetter(*DELIVERY.names), rows)), DELIVERY)
-        states = [state for own in self._judgements for state in own.list_output_states()]
-        states += [state for own in self._producers for state in own.outputs]
-        self._run.write_rows(states, DELIVERY_OUTPUT)
+        states = self._map(lambda own: list(own.list_output_states()), self._judgements)
+        states += [own.outputs for own in self._sends]
+        self._run.write_rows(list(chain(*states)), DELIVERY_OUTPUT)
         groups = sorted(self._run.config.declared_groups)
         asked = [row for group in groups for row in list_asked(self._logs, group)]
         self._run.write_rows(asked, GROUP_POSITION)
+
+    def _list_rows(
+        self, faults: FaultCounts, counter: InputCounter, judgement: PipelineJudgement
+    ) -> list[Delivery]:
+        rows = list_rows(
+            judgement,
+            faults,
+            counter=counter,
+            missing_before=self._missing_before,
+            has_merged_updates=judgement in self._with_merged_updates,
+            is_log_unread=judgement in self._with_unread_log,
+            older_rows=self._older_rows[judgement],
+            awaited=self._awaited[judgement],
+        )
+        rows = add_identity(judgement, rows)
+        rows = add_aborted_outputs(self._run, judgement, rows, self._hash_key)
+        return list(add_doubts(judgement, rows, self._failed_trials[judgement.windows.entry.key]))
 
     def _write_united(self, parts: list[DataFrame], table: Table) -> None:
         if parts:
@@ -413,9 +479,9 @@ class _Stage:
 
     @contextmanager
     def _note_obstacle(self, entry: DeclaredApplication) -> Iterator[None]:
-        """One pipeline that cannot be compared does not stop the others. Its jobs have its place in the settings."""
+        """One pipeline that cannot be compared does not stop the others."""
         try:
-            with name_subject(f"applications.{self._run.config.applications.index(entry)}"):
+            with name_declaration(self._run.config, entry):
                 yield
         except (NotComparable, WrongTable) as error:
             self._add_obstacle(entry, error.obstacle, str(error))

@@ -20,6 +20,7 @@ from pipeline.applications.by_id.fates import (
     RecordFault,
     Recount,
 )
+from pipeline.applications.by_id.match.decoding import Decoded, Reader
 from pipeline.applications.by_id.match.fields import format_field_state
 from pipeline.applications.by_id.match.matching import (
     ALL_ALIKE,
@@ -27,6 +28,7 @@ from pipeline.applications.by_id.match.matching import (
     TableReading,
     count_tasks,
     match_events,
+    pack_logs,
 )
 from pipeline.applications.by_id.read.tables.offsets import count_copies, unite_requests
 from pipeline.applications.by_id.read.topics.events import OFFSETS, DeliveryRule, Reading, Zone
@@ -181,23 +183,50 @@ _COUNT_OF_RANGE = f"""record_count * CASE
   ELSE 1 END"""
 
 
-def compare(run: ActiveRun, requests: Sequence[Request], hash_key: bytes) -> DataFrame:
-    """Returns rows of `RESULT`. Each action on them reads the payloads again."""
-    by_id = {
-        number: request for number, request in enumerate(requests) if request.offset_blocks is None
-    }
+def compare(
+    run: ActiveRun, requests: Sequence[Request], hash_key: bytes, decoded: Sequence[Decoded] = ()
+) -> DataFrame:
+    """Returns rows of `RESULT`. Each action on them reads the payloads again, unless they are among `decoded`."""
+    by_id = _select_by_id(requests)
     by_offset = {number: request for number, request in enumerate(requests) if number not in by_id}
     ranges = [_classify_copies(count_copies(run, by_offset))] if by_offset else []
     if by_id:
-        ranges += _compare_ids(run, by_id, hash_key)
+        ranges += _compare_ids(run, by_id, hash_key, decoded)
     empty = make_local_frame(run.spark, [], RESULT)
     flags = empty.withColumns(dict.fromkeys(_FLAGS, F.lit(False)))
     return _form_runs(unite([flags, *ranges])).select(empty.columns)
 
 
+def describe_reader(run: ActiveRun, requests: Sequence[Request]) -> Reader:
+    """Returns what `compare` needs of the logs."""
+    return _make_reader(run, *_list_readings(_select_by_id(requests)))
+
+
+def _select_by_id(requests: Sequence[Request]) -> dict[int, Request]:
+    return {number: own for number, own in enumerate(requests) if own.offset_blocks is None}
+
+
+def _make_reader(run: ActiveRun, readings: list[Reading], tables: list[TableReading]) -> Reader:
+    return Reader(readings, count_tasks(run, readings, sum(rows.count() for _, rows in tables)))
+
+
 def _compare_ids(
-    run: ActiveRun, requests: Mapping[int, Request], hash_key: bytes
+    run: ActiveRun, requests: Mapping[int, Request], hash_key: bytes, decoded: Sequence[Decoded]
 ) -> list[DataFrame]:
+    readings, tables = _list_readings(requests)
+    if fitting := [own for own in decoded if own.reader.readings == readings]:
+        reader, parcels = fitting[0]
+    else:
+        reader = _make_reader(run, readings, tables)
+        transactions = read_transactions(run, readings, Span.HISTORY)
+        parcels = pack_logs(run, readings, transactions, reader.task_count, hash_key)
+    select = partial(_select_input, requests)
+    events = match_events(run, readings, parcels, reader.task_count, tables, select)
+    field_count = max(len(reading.window.fields) for reading in readings)
+    return [_classify_events(events, field_count), _count_offsets_to_read(run, readings)]
+
+
+def _list_readings(requests: Mapping[int, Request]) -> tuple[list[Reading], list[TableReading]]:
     readings: list[Reading] = []
     tables: list[TableReading] = []
     for number, request in requests.items():
@@ -219,19 +248,7 @@ def _compare_ids(
         if request.row_hashes is not None:
             readings.append(Reading(len(readings), TABLE, rule, number))
             tables.append((readings[-1], request.row_hashes))
-    transactions = read_transactions(run, readings, Span.HISTORY)
-    task_count = count_tasks(run, readings, sum(rows.count() for _, rows in tables))
-    events = match_events(
-        run,
-        readings,
-        transactions,
-        task_count,
-        hash_key,
-        tables=tables,
-        select=partial(_select_input, requests),
-    )
-    field_count = max(len(reading.window.fields) for reading in readings)
-    return [_classify_events(events, field_count), _count_offsets_to_read(run, readings)]
+    return readings, tables
 
 
 def _select_input(requests: Mapping[int, Request], events: DataFrame) -> DataFrame:

@@ -49,23 +49,32 @@ def count_tasks(run: ActiveRun, readings: Sequence[Reading], table_row_count: in
     return cores * ((event_count + table_row_count) // (cores * EVENTS_PER_TASK) + 1)
 
 
-def match_events(
+def pack_logs(
     run: ActiveRun,
     readings: Sequence[Reading],
     transactions: DataFrame,
     task_count: int,
     hash_key: bytes,
+) -> DataFrame:
+    """Returns parcels of `EVENT`. Each action on them reads the payloads again."""
+    decoders = list(map(load_decoder, run.config.gate.records.formats))
+    shares = share_logs(run, readings, transactions)
+    return pack_events(shares, partial(read_events, decoders, hash_key), task_count)
+
+
+def match_events(
+    run: ActiveRun,
+    readings: Sequence[Reading],
+    parcels: DataFrame,
+    task_count: int,
     tables: Sequence[TableReading] = (),
     select: Callable[[DataFrame], DataFrame] = lambda events: events,
 ) -> DataFrame:
-    """Returns the events that pass the sieve and `select`, with the columns of their reading.
+    """Takes the logs' parcels. Returns the events that pass the sieve and `select`, with their reading's columns.
 
     `in_source`, `in_aborted` and `in_target` count the records with an event's id, and `number` is its position on
     its side. `source` is the first input with that id. A further window over `OF_ID` or `ALIKE` needs no shuffle.
     """
-    decoders = list(map(load_decoder, run.config.gate.records.formats))
-    shares = share_logs(run, readings, transactions)
-    parcels = pack_events(shares, partial(read_events, decoders, hash_key), task_count)
     for reading, row_hashes in tables:
         read = partial(read_table_events, reading)
         parcels = parcels.union(pack_events(row_hashes, read, task_count))

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import groupby
 
 import numpy as np
 import pyarrow as pa
@@ -10,10 +11,13 @@ from pyspark.sql import DataFrame
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.storage.nodes import watch_task
+from pipeline.wire.arrays import Array
 
 Batches = Iterator[pa.RecordBatch]
 
-_PACKED_EVENTS = 200_000
+PACKED_EVENTS = 200_000
+READERS_PARCELS = "share int, parcel binary, reader int"
+"""The parcels of several comparisons. `reader` says whose they are."""
 _MAX_WANTED_ROWS = 100_000
 
 
@@ -23,18 +27,33 @@ def pack_events(rows: DataFrame, read: Callable[[Batches], Batches], task_count:
 
 
 def _pack(read: Callable[[Batches], Batches], task_count: int, batches: Batches) -> Batches:
-    events = read(batches)
-    while taken := take_batches(events, _PACKED_EVENTS):
-        rows = pa.concat_batches(taken)
-        shares = rows["hash_high"].fill_null(0).to_numpy() % task_count
-        rows = rows.take(np.argsort(shares.astype(np.min_scalar_type(task_count)), kind="stable"))
-        sizes = np.bincount(shares)
-        parcels = []
-        for size in sizes[sizes > 0].tolist():
-            parcels.append(make_parcel(rows[:size]))
-            rows = rows[size:]
-        numbers = np.flatnonzero(sizes).astype(np.int32)
-        yield pa.record_batch({"share": numbers, "parcel": pa.array(parcels, pa.binary())})
+    return pack_batches(read(batches), task_count)
+
+
+def pack_batches(events: Batches, task_count: int) -> Batches:
+    while taken := take_batches(events, PACKED_EVENTS):
+        yield pack_rows(pa.concat_batches(taken), task_count)
+
+
+def pack_rows(rows: pa.RecordBatch, task_count: int) -> pa.RecordBatch:
+    shares = rows["hash_high"].fill_null(0).to_numpy() % task_count
+    parcels = {share: make_parcel(own) for share, own in split_rows(rows, shares)}
+    numbers = pa.array(list(parcels), pa.int32())
+    return pa.record_batch({"share": numbers, "parcel": pa.array(parcels.values(), pa.binary())})
+
+
+def split_rows(rows: pa.RecordBatch, groups: Array) -> Iterator[tuple[int, pa.RecordBatch]]:
+    """Takes the number of each row's group, and yields the groups that have rows."""
+    sizes = np.bincount(groups)
+    if np.count_nonzero(sizes) > 1:
+        rows = rows.take(np.argsort(groups.astype(np.min_scalar_type(len(sizes))), kind="stable"))
+    for group in np.flatnonzero(sizes).tolist():
+        yield group, rows[: sizes[group]]
+        rows = rows[sizes[group] :]
+
+
+def add_reader(parcels: pa.RecordBatch, reader: int) -> pa.RecordBatch:
+    return parcels.append_column("reader", pa.repeat(pa.scalar(reader, pa.int32()), len(parcels)))
 
 
 def make_parcel(rows: pa.RecordBatch) -> bytes:
@@ -60,7 +79,7 @@ def unpack_candidates(parcels: DataFrame, schema: pa.Schema, wanted: DataFrame) 
 
 def _unpack_candidates(values: pa.Table, batches: Batches) -> Batches:
     unpacked = unpack_parcels(batches)
-    while taken := take_batches(unpacked, _PACKED_EVENTS):
+    while taken := take_batches(unpacked, PACKED_EVENTS):
         rows = pa.Table.from_batches(taken)
         for name in values.column_names:
             rows = rows.filter(pc.is_in(rows[name], values[name].combine_chunks()))
@@ -73,6 +92,13 @@ def unpack_parcels(batches: Batches) -> Batches:
     for batch in batches:
         for parcel in batch["parcel"]:
             yield from pa.ipc.open_stream(parcel.as_py(), options=options)
+
+
+def unpack_by_reader(batches: Batches) -> Iterator[tuple[int, Batches]]:
+    """Yields the rows of each stretch of parcels that have the same `reader`."""
+    rows = (batch.slice(row, 1) for batch in batches for row in range(len(batch)))
+    for reader, parcels in groupby(rows, lambda row: row["reader"][0].as_py()):
+        yield reader, unpack_parcels(parcels)
 
 
 def take_batches(batches: Batches, row_count: int) -> list[pa.RecordBatch]:

@@ -9,7 +9,7 @@ from typing import Any
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.applications.by_id.match.matching import count_tasks, match_events
+from pipeline.applications.by_id.match.matching import count_tasks, match_events, pack_logs
 from pipeline.applications.by_id.read.topics.events import OFFSETS, Reading
 from pipeline.applications.by_id.read.topics.extent import TopicExtent, find_extents
 from pipeline.applications.by_id.read.topics.log_shares import read_transactions
@@ -122,8 +122,9 @@ def _build_plan(
     transactions = read_transactions(run, readings, Span.RUN)
     task_count = count_tasks(run, readings)
     select = partial(_drop_excluded, exclusions)
+    parcels = pack_logs(run, readings, transactions, task_count, make_hash_key())
     return find_offences(
-        match_events(run, readings, transactions, task_count, make_hash_key(), select=select),
+        match_events(run, readings, parcels, task_count, select=select),
         list_transaction_starts(transactions, run.read(silver.COORDINATOR_STEP)),
         settled,
         task_count,

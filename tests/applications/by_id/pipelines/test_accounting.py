@@ -32,7 +32,7 @@ def list_removed(log, holes=(0, 0, 0), seen=None, first_kept_ms=None, dated=()):
         EarlierRun("earlier", THURSDAY, {}, outputs, {}),
         copied_ms=FRIDAY,
         date_first_records=lambda _: {log.replica_id: first_kept_ms} if first_kept_ms else {},
-        date_holes=lambda _: {1: [DatedHoles(1, *own, True, None, None) for own in dated]},
+        date_holes=lambda _: {1: [DatedHoles(1, *own, True, None, None, 0, 0) for own in dated]},
     )
     return [own[1:4] for own in removed]
 

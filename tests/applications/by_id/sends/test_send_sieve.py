@@ -6,7 +6,7 @@ import pyarrow as pa
 import pytest
 
 from pipeline.applications.by_id.match.sends import sieve
-from pipeline.applications.by_id.read.sends import sources
+from pipeline.applications.by_id.read.sends import file_parcels
 from tests.applications.by_id.sends.simulated_producers import OUTBOX, Audit, Sender
 from tests.applications.simulated import Broker
 
@@ -75,7 +75,8 @@ def test_a_task_that_cannot_hold_its_ids_drops_none(monkeypatch):
 
 @pytest.mark.slow
 def test_dropped_ids_of_a_large_file_explain_a_loss_and_end_one(spark, tmp_path, monkeypatch):
-    monkeypatch.setattr(sources, "_ROWS_AT_ONCE", 150)
+    monkeypatch.setattr(file_parcels, "_ROWS_AT_ONCE", 150)
+    monkeypatch.setattr(file_parcels, "_ROWS_PER_PARCEL", 70)
     broker = Broker(random.Random(3))
     before, after, later = ([f"{part}{number}" for number in range(100)] for part in "abc")
     cut = Sender(broker, "cut").send(*before).lose_tail("x").send(*after)

@@ -33,11 +33,21 @@ DECLARED = {
 ONLY_IDS = {"time_column": None, "number_columns": [], "outcome_column": None}
 
 
+def read_whole(path, **declared):
+    *pieces, last = read_sends_file(path, **declared)
+    pieces = pieces or [last]
+    return last._replace(
+        rows=pa.concat_tables(piece.rows for piece in pieces),
+        with_spaces=pa.concat_tables(piece.with_spaces for piece in pieces),
+        has_time_zone=all(piece.has_time_zone for piece in pieces),
+    )
+
+
 @pytest.fixture
 def read(tmp_path):
     def read(content, name="sent.csv", **changes):
         (tmp_path / name).write_bytes(content.encode() if isinstance(content, str) else content)
-        return read_sends_file(str(tmp_path / name), **DECLARED | changes)
+        return read_whole(str(tmp_path / name), **DECLARED | changes)
 
     return read
 
@@ -96,7 +106,7 @@ def test_other_formats_give_the_same_sends(read, tmp_path):
     assert list_sends(read(write_json(mixed), "sent.jsonl")) == SENDS
     rows = [send | {"time": datetime.fromtimestamp(TIME_MS / 1000, UTC)} for send in SENDS]
     pq.write_to_dataset(pa.Table.from_pylist(rows), tmp_path / "sent.parquet")
-    assert list_sends(read_sends_file(str(tmp_path / "sent.parquet"), **DECLARED)) == SENDS
+    assert list_sends(read_whole(str(tmp_path / "sent.parquet"), **DECLARED)) == SENDS
 
 
 @pytest.mark.parametrize("other_id", [8, "8"])
@@ -178,7 +188,7 @@ def test_spellings_of_a_time(read, time, has_zone):
 def test_a_timestamp_of_parquet_may_lack_a_zone(tmp_path):
     times = pa.array([TIME_MS] * 2, pa.timestamp("ms"))
     pq.write_table(pa.Table.from_pylist(SENDS).set_column(1, "time", times), tmp_path / "a.parquet")
-    assert not read_sends_file(str(tmp_path / "a.parquet"), **DECLARED).has_time_zone
+    assert not read_whole(str(tmp_path / "a.parquet"), **DECLARED).has_time_zone
 
 
 @pytest.mark.parametrize(
@@ -244,7 +254,7 @@ def test_a_file_of_another_format_is_refused(read, name, content, hint):
 
 def test_a_missing_file_is_named(tmp_path):
     with pytest.raises(UnreadableSends, match=r"missing\.csv"):
-        read_sends_file(str(tmp_path / "missing.csv"), **DECLARED)
+        read_whole(str(tmp_path / "missing.csv"), **DECLARED)
 
 
 def test_the_output_of_kafkas_tool_among_its_log(read):

@@ -20,7 +20,7 @@ def read_source(spark, query):
     sent = {"query": query, "time": "created_at"}
     entry = {"producer": "shop", "sent": sent, "outputs": "orders", "by": "value.id"}
     source = open_sends(spark, DeclaredApplication.model_validate(entry))
-    return [row.sent_ms for row in source.rows.collect()], source.has_time_zone
+    return [row.sent_ms for row in source.rows.collect()], source.facts.has_time_zone
 
 
 def select_numbers(numbers):

@@ -222,7 +222,10 @@ class PipelineJudgement:
         """Whether the new records alone show something that older ones may explain."""
         if self.is_whole:
             return False
-        if self.has_shared_ids:
+        letters, selection = self.windows.dead_letters, self.windows.selection
+        if self.has_shared_ids or (letters and letters.unmatched_count):
+            return True
+        if selection and selection.doubt:
             return True
         if any(self._totals[fate] for fate in RecordFault if fate is not RecordFault.UNEXPECTED):
             return True

@@ -28,12 +28,17 @@ def _reads_from(reader: PipelineWindows, writer: DeclaredApplication) -> bool:
     )
 
 
-def select_ready(pipelines: Sequence[PipelineWindows]) -> list[PipelineWindows]:
-    """Returns those that need no result of the others. In a circle, that is all."""
-    ready = [
-        own for own in pipelines if not any(_reads_from(own, other.entry) for other in pipelines)
-    ]
-    return ready or list(pipelines)
+def list_turns(pipelines: Sequence[PipelineWindows]) -> list[list[PipelineWindows]]:
+    """Divides them so that each needs only the results of earlier turns. Those of a circle share a turn."""
+    turns = []
+    waiting = list(pipelines)
+    while waiting:
+        ready = [
+            own for own in waiting if not any(_reads_from(own, other.entry) for other in waiting)
+        ]
+        turns.append(ready or waiting)
+        waiting = [own for own in waiting if own not in turns[-1]]
+    return turns
 
 
 def select_own_repeats(

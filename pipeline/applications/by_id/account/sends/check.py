@@ -1,13 +1,15 @@
-"""Compares the sends of one declared producer with its topics, and returns its rows of the tables of `delivery`.
+"""Judges the sends of one declared producer, and returns its rows of the tables of `delivery`.
 
     ../../read/sends                                reads the sends, and hashes their ids
     ../../match/sends                               joins them with the records of the topics
+    producers.py                                    runs these two steps for all producers together
     moments.py, judgement.py, missing_sends.py      lost and stalled sends
     excused_sends.py                                those that retention or the cleaner may have removed
     stopped_source.py                               a source that has stopped
     surplus.py                                      repeated sends, and failed ones that are readable
     changed_sends.py                                records that differ from their rows in a field of `same`
     nights.py, awaited_sends.py                     what earlier runs have decided, and left open
+    settled_sends.py                                what an incremental audit need not read again
 
 Tests: `tests/applications/by_id/sends`.
 """
@@ -25,7 +27,13 @@ from pipeline.applications.by_id.account.field_proofs import judge_fields
 from pipeline.applications.by_id.account.pipelines.aborted_outputs import MAX_TRANSACTIONS
 from pipeline.applications.by_id.account.pipelines.judgement import are_ids_shared
 from pipeline.applications.by_id.account.results.rows import describe_pipeline
-from pipeline.applications.by_id.account.sends import changed_sends, missing_sends, nights, surplus
+from pipeline.applications.by_id.account.sends import (
+    changed_sends,
+    missing_sends,
+    nights,
+    settled_sends,
+    surplus,
+)
 from pipeline.applications.by_id.account.sends.awaited_sends import follow_awaited
 from pipeline.applications.by_id.account.sends.excused_sends import excuse_removed
 from pipeline.applications.by_id.account.sends.judgement import judge_missing
@@ -34,19 +42,11 @@ from pipeline.applications.by_id.account.sends.states import DOUBTS, SendState
 from pipeline.applications.by_id.account.sends.stopped_source import check_source
 from pipeline.applications.by_id.fates import FieldFate
 from pipeline.applications.by_id.match.sends.matching import SendMatch
-from pipeline.applications.by_id.match.sends.topic_records import read_topic_records
-from pipeline.applications.by_id.read.declared_logs import (
-    list_outputs,
-    require_one_copy,
-    require_payloads,
-)
-from pipeline.applications.by_id.read.earlier import OutputState, find_earlier_run
-from pipeline.applications.by_id.read.sends.sources import open_sends
+from pipeline.applications.by_id.read.earlier import EarlierRun, OutputState
 from pipeline.applications.by_id.read.topics.logs import PipelineLogs
 from pipeline.model.delivery import AbortedOutput, Delivery
 from pipeline.model.text import format_count, plural
 from pipeline.replay.log_coverage import ALWAYS, NEVER
-from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import ActiveRun
 from pipeline.spark.unions import unite
 from pipeline.storage.tables.kept_rows import keep_rows
@@ -54,7 +54,6 @@ from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, InputCount, Outpu
 from schemas.gold import Effect
 from schemas.sends import MISSING_SEND, SendCause
 
-_LARGE_OFFSETS = 100_000
 _EXCUSED = (SendState.MAYBE_REMOVED, SendState.BEFORE_TOPIC)
 _SETTLED = (
     *_EXCUSED,
@@ -68,12 +67,16 @@ _SETTLED = (
 
 
 class SendResult(NamedTuple):
-    """The rows of one producer. `ranges` has `ranges.COLUMNS`, and `missing` those of `silver.missing_send`."""
+    """The rows of one producer. `ranges` has `ranges.COLUMNS`, and `missing` those of `silver.missing_send`.
+
+    The next night need not read the records of the sends of `settled_times`.
+    """
 
     row: Delivery
     outputs: list[OutputState]
     ranges: DataFrame | None
     missing: DataFrame | None
+    settled_times: range = range(0)
 
 
 class _StateTotal(NamedTuple):
@@ -85,44 +88,50 @@ class _StateTotal(NamedTuple):
 
 
 class SendCheck:
-    """One producer in one run. It opens its logs and its source when it is made.
-
-    Raises:
-        NotComparable, WrongTable
-    """
+    """Judges the join of one producer."""
 
     def __init__(
-        self, run: ActiveRun, logs: PipelineLogs, entry: DeclaredApplication, hash_key: bytes
+        self, run: ActiveRun, logs: PipelineLogs, earlier: EarlierRun, match: SendMatch
     ) -> None:
-        self.entry = entry
+        self.entry = match.entry
         self._run = run
         self._logs = logs
-        self._hash_key = hash_key
-        self._earlier = find_earlier_run(run, logs, entry)
-        self._earlier_row = next(iter(self._earlier.all_inputs.values()), None)
-        require_one_copy(logs)
-        self._outputs = list_outputs(logs, entry.output_topics)
-        require_payloads(self._outputs)
-        self.source = open_sends(run.spark, entry)
+        self._match = match
+        self._earlier = earlier
+        self._earlier_row = next(iter(earlier.all_inputs.values()), None)
         self._states: dict[SendState, _StateTotal] = {}
         self._excused_count = 0
         self._ambiguous_count = 0
         self._field_doubt: tuple[DeliveryObstacle, str] | None = None
 
-    @property
-    def is_large(self) -> bool:
-        """Whether its topics or its file have so many rows that generating code pays off."""
-        offset_count = sum(log.end - log.readable_start for log in self._outputs)
-        return max(offset_count, self.source.row_count or 0) > _LARGE_OFFSETS
+    def compare(self) -> SendResult | None:
+        """Returns None if only the new records were read, and these show something that older ones may explain."""
+        match = self._match
+        is_partial = bool(match.records.settled_times)
+        if is_partial and settled_sends.is_unusual(match):
+            return None
+        result = self._judge(match)
+        can_settle = settled_sends.can_settle(self.entry, self._logs, match.records.logs)
+        if not (can_settle and self._is_in_order(match, result.row)):
+            return None if is_partial else result
+        return result._replace(settled_times=settled_sends.choose_settled_times(match, result.row))
 
-    def compare(self) -> SendResult:
-        records = read_topic_records(
-            self._run, self.entry, self._outputs, self._earlier, self._hash_key
+    def _is_in_order(self, match: SendMatch, row: Delivery) -> bool:
+        """Whether each missing send is pending or excused. Earlier repeats do not count, because they stay stored."""
+        if row.obstacle or row.has_losses or row.waiting_since_ms or row.after_source_count:
+            return False
+        settled_times = match.records.settled_times
+        first_new_ms = settled_times.start if settled_times else ALWAYS
+        return all(
+            state is SendState.PENDING
+            or (state in (*_EXCUSED, SendState.CONFIRMED) and (own.last_ms or 0) < first_new_ms)
+            for state, own in self._states.items()
         )
-        match = SendMatch(self._run, self.entry, self.source, records, self._hash_key)
+
+    def _judge(self, match: SendMatch) -> SendResult:
         moments = find_moments(match, self._logs, self._earlier)
         row = describe_pipeline(self._logs, self.entry)._replace(
-            table_version=self.source.version,
+            table_version=match.source.version,
             has_shared_ids=_has_shared_ids(match),
             follows_replaced_run=self._earlier.is_replaced,
             misdated_until_ms=moments.misdated_until_ms,
@@ -185,8 +194,12 @@ class SendCheck:
             # The next run cannot tell by the time of a send whether this one has seen it.
             return None
         partly_read = (log for log in match.records.logs if not self._logs.is_whole(log))
+        unread_count = self._earlier.undecided_output_count if match.records.settled_times else 0
+        if unread_count is None:
+            return None
         return (
-            sum(log.end - log.readable_start for log in partly_read)
+            unread_count
+            + sum(log.end - log.readable_start for log in partly_read)
             + match.count("other_records")
             + match.count("unacknowledged")
             + sum(log.end - log.stable_end for log in match.records.logs)
@@ -320,10 +333,11 @@ class SendCheck:
         return row, merged.select(ranges.COLUMNS)
 
     def _add_counts(self, match: SendMatch, row: Delivery) -> Delivery:
-        rows = match.row_totals
+        rows = match.totals.rows
         counts = Counter(
             {
-                InputCount.ARRIVED: match.count("arrived"),
+                InputCount.ARRIVED: match.count("arrived") + match.totals.earlier_acknowledged,
+                InputCount.EARLIER: match.totals.earlier_unacknowledged,
                 InputCount.UNACKNOWLEDGED: match.count("unacknowledged"),
                 InputCount.DROPPED: match.count("dropped"),
                 InputCount.UNCHECKED: rows.without_outcome + rows.without_id,
@@ -395,7 +409,7 @@ class SendCheck:
             yield doubt
 
     def _describe_outputs(self, match: SendMatch, *, is_complete: bool) -> Iterator[OutputState]:
-        last_offsets = {total.log: total.last_offset for total in match.totals}
+        last_offsets = {total.log: total.last_offset for total in match.totals.ids}
         for number, log in enumerate(match.records.logs):
             earlier = self._earlier.outputs.get(log.key)
             last_offset = last_offsets.get(number) if is_complete else None
@@ -426,7 +440,7 @@ def _list_source_doubts(
     assert match.entry.sent
     output = match.entry.output_name
     source = match.entry.sent.location.name
-    rows = match.row_totals
+    rows = match.totals.rows
     if match.has_wrong_offsets and match.count("missing"):
         yield (
             DeliveryObstacle.NO_MATCH,

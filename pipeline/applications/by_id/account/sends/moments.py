@@ -159,7 +159,7 @@ def _measure_lags(
     """
     arrivals = {
         log._replace(start=total.first_offset): total.first_offset_ms
-        for total in match.totals
+        for total in match.totals.ids
         if total.log is not None and total.first_offset is not None and total.first_offset_ms
         if (log := match.records.logs[total.log]).replica_id in replica_ids
     }

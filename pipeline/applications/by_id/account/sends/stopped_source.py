@@ -9,7 +9,7 @@ from pipeline.applications.by_id.match.sends.matching import SendMatch
 from pipeline.applications.by_id.read.sends.files import MAX_ZONE_BEHIND_MS
 from pipeline.applications.by_id.read.topics.logs import PipelineLogs
 from pipeline.model.delivery import Delivery
-from pipeline.silver.readable_records import Offsets, count_readable
+from pipeline.silver.readable_records import Offsets
 
 
 class SourceState(NamedTuple):
@@ -44,7 +44,7 @@ def check_source(match: SendMatch, all_logs: PipelineLogs, earlier: Delivery | N
         logs[total.log].key: Offsets(
             logs[total.log].replica_id, total.first_offset, total.last_offset + 1
         )
-        for total in match.totals
+        for total in match.totals.ids
         if total.log is not None
         and total.first_offset is not None
         and total.last_offset is not None
@@ -56,7 +56,7 @@ def check_source(match: SendMatch, all_logs: PipelineLogs, earlier: Delivery | N
         for log in logs
         if log.key in later
     ]
-    counts = count_readable(all_logs.facts, [*arrivals.values(), *newer])
+    counts = all_logs.count_readable([*arrivals.values(), *newer])
     if sum(counts[offsets].record_count for offsets in arrivals.values()) > match.count(
         "own_records"
     ):

@@ -56,9 +56,10 @@ class PipelineWindows:
     Attributes:
         absent: The input partitions that the copy lacks.
         formers: For a table, the predecessors of the inputs that were created again.
-        offsets: What its table holds, if that is compared by offsets and not by ids.
-        selection: Which records need an output, if it has `where` or `upserts`. `read` sets this, `offsets` and
-            `dead_letters`.
+        offsets: What its table holds, if that is compared by offsets and not by ids. `read_tables` sets this.
+        is_whole: The logs are read from their start, and not only from where the earlier run ended.
+        selection: Which records need an output, if it has `where` or `upserts`. `select_input` sets this, `is_whole`
+            and `dead_letters`.
 
     Raises:
         NotComparable, WrongTable
@@ -97,6 +98,7 @@ class PipelineWindows:
             find_former_logs(logs, self.earlier, self.checkpoint) if self.tables else {}
         )
         self._row_hashes: DataFrame | None = None
+        self.is_whole: bool | None = None
         self.selection: DueSelection | None = None
         self.dead_letters: DeadLetters | None = None
         self._records: InputRecords | None = None
@@ -112,11 +114,19 @@ class PipelineWindows:
             last_offsets.get(log.key, -1) >= self.earlier.get_due_offset(log) for log in self.inputs
         )
 
-    def read(self) -> None:
-        """Reads its tables, and runs the steps before the comparison."""
+    def select_input(self, *, may_continue: bool) -> None:
+        """Sets `is_whole`, and runs the steps before the comparison, unless it has done so for the same offsets."""
+        is_whole = not (may_continue and self._can_continue)
+        if is_whole == self.is_whole:
+            return
+        self.is_whole = is_whole
         entry = self.entry
-        self._read_table()
+        records = None
         if entry.dead_letters:
+            if entry.by and is_whole:
+                records = self.read_records()
+            elif entry.by:
+                records = self._read_input(is_whole=False, with_changes=True)
             matcher = LetterMatcher(
                 run=self._run,
                 entry=entry,
@@ -126,24 +136,24 @@ class PipelineWindows:
                 graph=self._declared.read_graph(),
                 all_logs=self.logs,
             )
-            records = self.read_records().rows if entry.by else None
-            self.dead_letters = matcher.match(records, self._hash_key)
+            self.dead_letters = matcher.match(records.rows if records else None, self._hash_key)
         if entry.upserts:
             self.selection = self._select_newest()
         elif entry.where:
-            self.selection = select_matching(self._records or self._read_input(with_changes=False))
+            records = records or self._read_input(is_whole=is_whole, with_changes=False)
+            self.selection = select_matching(records)
 
     def read_records(self) -> InputRecords:
         """Reads the whole input with its changes, unless that was done before."""
-        self._records = self._records or self._read_input(with_changes=True)
+        self._records = self._records or self._read_input(is_whole=True, with_changes=True)
         return self._records
 
     def read_keys(self) -> DataFrame:
         """Reads the ids of its tables again, in the form of `read_records`."""
         return keyed_rows.read_without_offsets(self.tables, self._hash_key).select("key")
 
-    def _read_input(self, *, with_changes: bool) -> InputRecords:
-        windows = [self._cover_input(log, is_whole=True) for log in self.inputs]
+    def _read_input(self, *, is_whole: bool, with_changes: bool) -> InputRecords:
+        windows = [self._cover_input(log, is_whole=is_whole) for log in self.inputs]
         return read_input(self._run, self.entry, windows, self._hash_key, with_changes=with_changes)
 
     @property
@@ -174,15 +184,19 @@ class PipelineWindows:
         return all(table.topic for table in self.entry.tables)
 
     @property
-    def can_continue(self) -> bool:
+    def _can_continue(self) -> bool:
         """Whether it may be enough to read the new payloads. A table with faults may have been repaired."""
         is_night = self._config.incremental and not self._config.read_all
         if not (is_night and self.entry.by and self.earlier.is_complete):
             return False
-        if self.entry.selects_records or self.earlier.recreated_topics or self._has_new_repeats:
+        if self.entry.deduplicates or self.entry.upserts:
+            return False  # What a new record needs depends on the older ones.
+        if self.earlier.recreated_topics or self._has_new_repeats:
             return False
-        if self.entry.dead_letters or not self.earlier.has_declaration(self.entry):
+        if not self.earlier.has_declaration(self.entry):
             return False
+        if self.entry.dead_letters and self.earlier.may_have_losses:
+            return False  # A new letter may be that of an older record.
         if self.tables and any(row.has_faults for row in self.earlier.inputs.values()):
             return False
         if self.entry.same and not self._has_compared_older_fields:
@@ -321,7 +335,7 @@ class PipelineWindows:
         rows = keyed_rows.read_without_offsets(opened, self._hash_key)
         return keyed_rows.infer_offsets(rows, self.read_records().rows)
 
-    def _read_table(self) -> None:
+    def read_tables(self) -> None:
         if not self.tables:
             return
         ends = {}

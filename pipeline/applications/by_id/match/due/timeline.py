@@ -414,7 +414,7 @@ class Timeline:
             }
         if self._checkpoint is None:
             return read_commits(
-                self._logs.facts,
+                self._logs,
                 self._entry.name,
                 starts,
                 moments,

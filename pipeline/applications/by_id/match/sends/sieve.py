@@ -1,11 +1,14 @@
 """Counts and drops the ids about which there is nothing to decide, before Spark's join sees them.
 
 These are the sends that arrived once, at the offset that they were told if any, and the single records of no send.
+An incremental audit also drops the settled sends whose records it has not read.
 It keeps all ids that are alike but not equal, because one of them may explain why another is missing.
 A record takes the id of a send with its characters. A send keeps its id, by which later steps look it up.
 Dropping ids changes no result. Tests: `tests/applications/by_id/sends/test_send_sieve.py`.
 """
 
+from collections.abc import Mapping
+from functools import partial
 from itertools import chain
 
 import numpy as np
@@ -16,7 +19,12 @@ from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.applications.by_id.match.fields import select_telling_ids
 from pipeline.applications.by_id.match.sieve import MAX_HELD_EVENTS
-from pipeline.applications.by_id.read.parcels import Batches, take_batches, unpack_parcels
+from pipeline.applications.by_id.read.parcels import (
+    Batches,
+    add_reader,
+    take_batches,
+    unpack_by_reader,
+)
 from pipeline.applications.by_id.read.payloads.spellings import adopt_ids, find_mixed
 from pipeline.applications.by_id.read.sends.file_values import ACKNOWLEDGED
 from pipeline.applications.by_id.read.sends.hashing import SEND
@@ -27,23 +35,39 @@ from pipeline.wire.arrays import Array
 
 RECORD = pa.schema(field for field in EVENT if field.name not in ("producer_epoch", "order_value"))
 _DROPPED = pa.schema(
-    dict.fromkeys(("dropped_sends", "dropped_others", "dropped_new_others"), pa.int64())
+    dict.fromkeys(
+        ("dropped_sends", "dropped_earlier", "dropped_others", "dropped_new_others"), pa.int64()
+    )
 )
-_SIFTED = pa.unify_schemas([SEND, RECORD, _DROPPED])
+_SIFTED = pa.unify_schemas([SEND, RECORD, _DROPPED, pa.schema({"reader": pa.int32()})])
 IS_SEND = "is_of_output IS NOT NULL"
 IS_RECORD = "reading IS NOT NULL"
 _HIGHEST = np.iinfo(np.int64).max
 
 
-def sift_sends(parcels: DataFrame, task_count: int) -> DataFrame:
-    """Takes parcels of `SEND` and of `RECORD`. Returns what is left of them, and rows with the counts of `_DROPPED`."""
-    return send_to_shares(parcels, task_count).mapInArrow(
-        lambda batches: map(_widen, drop_plain_ids(unpack_parcels(batches))),
-        from_arrow_schema(_SIFTED),
-    )
+def sift_sends(parcels: DataFrame, settled: Mapping[int, range], task_count: int) -> DataFrame:
+    """Takes parcels of `SEND` and of `RECORD`, and the `TopicReadings.settled_times` of each `reader`.
+
+    Returns what is left of them, and rows with the counts of `_DROPPED`.
+    """
+    shares = send_to_shares(parcels, task_count).sortWithinPartitions("reader")
+    return shares.mapInArrow(partial(_sift, settled), from_arrow_schema(_SIFTED))
 
 
-def drop_plain_ids(events: Batches) -> Batches:
+def _sift(settled: Mapping[int, range], batches: Batches) -> Batches:
+    for reader, events in unpack_by_reader(batches):
+        for rows in drop_plain_ids(events, settled[reader]):
+            rows = add_reader(rows, reader)
+            yield build_batch(_SIFTED, dict(zip(rows.column_names, rows.columns)), len(rows))
+
+
+def are_sent_within(sends: pa.Table | pa.RecordBatch, times: range) -> Array:
+    sent_ms = sends["sent_ms"]
+    is_within = pc.and_(pc.greater_equal(sent_ms, times.start), pc.less(sent_ms, times.stop))
+    return np.asarray(is_within.fill_null(False))
+
+
+def drop_plain_ids(events: Batches, settled_times: range = range(0)) -> Batches:
     """Keeps the first and the last arrivals of each reading, by time and by offset, because these date the others."""
     held = take_batches(events, MAX_HELD_EVENTS)
     if sum(map(len, held)) >= MAX_HELD_EVENTS:
@@ -66,12 +90,19 @@ def drop_plain_ids(events: Batches) -> Batches:
     has_one_copy[record_ids[~_are_readable(records)]] = False
     is_other = has_one_copy & (send_counts == 0)
 
+    is_new = records["zone"].fill_null(Zone.EARLIER).to_numpy() != Zone.EARLIER
+    is_settled = are_sent_within(sends, settled_times)
+    is_expected = _are_expected(sends)
+    is_earlier = np.zeros_like(is_other)
+    is_earlier[send_ids[is_settled & is_expected]] = True
+    is_earlier &= (send_counts == 1) & (record_counts == 0)
+
     paired = np.flatnonzero(has_one_copy & (send_counts == 1))
-    told = sends.select(["is_of_output", "outcome", "sent_ms", "offset"]).take(send_rows[paired])
+    told = sends.select(["sent_ms", "offset"]).take(send_rows[paired])
     found = records.select(["reading", "offset"]).take(record_rows[paired])
     is_in_place = pc.equal(told["offset"], found["offset"]).fill_null(True)
-    is_acknowledged = pc.equal(told["outcome"], ACKNOWLEDGED).fill_null(False)
-    has_arrived = pc.and_(pc.and_(told["is_of_output"], is_acknowledged), is_in_place).to_numpy()
+    is_reopened = is_settled[send_rows[paired]] & is_new[record_rows[paired]]
+    has_arrived = is_expected[send_rows[paired]] & is_in_place.to_numpy() & ~is_reopened
     arrived = paired[has_arrived]
     is_arrived = np.zeros_like(is_other)
     is_arrived[arrived] = True
@@ -87,12 +118,11 @@ def drop_plain_ids(events: Batches) -> Batches:
     )
     is_arrived[select_telling_ids(ids, is_arrived, np.zeros_like(ids), field_hashes)] = False
 
-    is_kept = ~(is_arrived | is_other)
+    is_kept = ~(is_arrived | is_earlier | is_other)
     yield from sends.filter(is_kept[send_ids]).to_batches()
     yield from records.filter(is_kept[record_ids]).to_batches()
-    is_new = records["zone"].fill_null(Zone.EARLIER).to_numpy() != Zone.EARLIER
-    counts = is_arrived.sum(), is_other.sum(), is_other[record_ids[is_new]].sum()
-    yield pa.record_batch([[count] for count in counts], schema=_DROPPED)
+    dropped = is_arrived, is_earlier, is_other, is_other[record_ids[is_new]]
+    yield pa.record_batch([[own.sum()] for own in dropped], schema=_DROPPED)
 
 
 def _index_rows(ids: Array, id_count: int) -> tuple[Array, Array]:
@@ -100,6 +130,13 @@ def _index_rows(ids: Array, id_count: int) -> tuple[Array, Array]:
     rows = np.zeros(id_count, np.int64)
     rows[ids] = np.arange(len(ids))
     return np.bincount(ids, minlength=id_count), rows
+
+
+def _are_expected(sends: pa.Table) -> Array:
+    """Such a row has an id, and says that the topics must have its record."""
+    is_acknowledged = pc.equal(sends["outcome"], ACKNOWLEDGED).fill_null(False)
+    is_comparable = pc.and_(sends["is_of_output"], sends["hash_high"].is_valid())
+    return np.asarray(pc.and_(is_comparable, is_acknowledged))
 
 
 def _are_readable(records: pa.Table) -> Array:
@@ -118,7 +155,3 @@ def _find_lowest(readings: Array, ranks: Array) -> Array:
     positions = np.flatnonzero(ranks == lowest[readings])
     _, firsts = np.unique(readings[positions], return_index=True)
     return positions.take(firsts)
-
-
-def _widen(rows: pa.RecordBatch) -> pa.RecordBatch:
-    return build_batch(_SIFTED, dict(zip(rows.column_names, rows.columns)), len(rows))

@@ -1,19 +1,18 @@
 """Reads the ids in the topics of a producer, with the reader of the pipelines, and says how whole each log was."""
 
-from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from collections.abc import Mapping, Sequence
+from functools import cached_property
+from operator import attrgetter
+from types import MappingProxyType
 from typing import NamedTuple
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.applications.by_id.fates import ComparisonSign
-from pipeline.applications.by_id.match.matching import count_tasks
-from pipeline.applications.by_id.match.sends.sieve import RECORD
+from pipeline.applications.by_id.match.sends.sieve import IS_RECORD, RECORD
 from pipeline.applications.by_id.read.earlier import EarlierRun
-from pipeline.applications.by_id.read.parcels import Batches, pack_events, unpack_candidates
-from pipeline.applications.by_id.read.payloads.formats import Decoder, load_decoder
+from pipeline.applications.by_id.read.parcels import unpack_candidates
 from pipeline.applications.by_id.read.topics.events import (
     OFFSETS,
     UNKNOWN_OUTCOME,
@@ -21,64 +20,44 @@ from pipeline.applications.by_id.read.topics.events import (
     Reading,
     Zone,
     is_in_tombstone,
-    read_events,
 )
 from pipeline.applications.by_id.read.topics.hole_times import Holes
-from pipeline.applications.by_id.read.topics.log_shares import read_transactions, share_logs
+from pipeline.applications.by_id.read.topics.log_shares import read_transactions
 from pipeline.applications.by_id.read.topics.logs import Log
 from pipeline.applications.by_id.request import LogWindow
+from pipeline.model.grouping import group_rows
 from pipeline.model.keys import Partition
 from pipeline.model.query import Span
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import ActiveRun
-from pipeline.storage.tables.kept_rows import keep_records
 from pipeline.storage.tables.spark_reader import make_local_frame
 
 _PARTS = 3
 """A log is read as its unbroken part, the compacted part that the earlier run has seen, and the other one."""
-_READINGS = "reading int, log int, is_compacted boolean, stable_end bigint"
+_READINGS = (
+    "reader int, reading int, log int, is_compacted boolean, stable_end bigint, needs_value boolean"
+)
+_LACKS_ID = "remark IS NOT NULL OR is_tombstone AND needs_value"
 
 
-class PackedRecords(NamedTuple):
-    """Parcels of `RECORD` for `task_count` tasks, and the rows of `silver.partition_txn` of their logs."""
-
-    logs: Sequence[Log]
-    readings: Sequence[Reading]
-    parcels: DataFrame
-    task_count: int
-    transactions: DataFrame
-
-
-class TopicRecords(NamedTuple):
-    """The records in the output topics of a producer.
+class TopicReadings(NamedTuple):
+    """What is read of the topics of one producer.
 
     Attributes:
-        logs: The partitions. One starts later than in the copy if the broker has since removed its records, and is not
-            intact if some of its records could not be read, or have an unknown outcome. These have no row.
-        rows: One for each record that has passed the sieve. `log` is its position in `logs`, and its hashes are null
-            if it has no id. `is_readable`, `is_open` and `is_aborted` say how its transaction stands. `is_certain`
-            marks a readable record that can prove a repeat: it is no tombstone, and the log still shows that it was
-            committed.
-        read_candidates: Takes a column `offset`. It returns such rows for at least all records at these offsets, even
-            for those that the sieve has dropped.
-        holes: What the cleaner has removed from each partition.
-        transactions: Their rows of `silver.partition_txn`.
-        undecoded: Says which records have an id that cannot be read, if any.
-        has_tombstones: Some records have no value, and the id is in the value.
+        readings: Reading `n` is the unbroken part of log `n`, and the later ones are compacted parts.
+        settled_times: Unless this is empty, the readings leave out the records of most sends of these times.
     """
 
-    logs: list[Log]
-    rows: DataFrame
-    read_candidates: Callable[[DataFrame], DataFrame]
-    holes: Mapping[Partition, Holes]
-    transactions: DataFrame
-    undecoded: str | None
-    has_tombstones: bool
+    entry: DeclaredApplication
+    logs: Sequence[Log]
+    readings: Sequence[Reading]
+    settled_times: range
 
 
-class _Sign(NamedTuple):
+class Sign(NamedTuple):
     """The rows of one reading that are counts, or records without an id."""
 
+    reader: int
     reading: int
     is_count: bool
     is_tombstone: bool | None
@@ -88,17 +67,70 @@ class _Sign(NamedTuple):
     last_offset: int
 
 
-def read_topic_records(
-    run: ActiveRun,
+class TopicRecords:
+    """The records in the output topics of a producer. It plans no query until one of its frames is needed.
+
+    Attributes:
+        logs: The partitions. One starts later than in the copy if the broker has since removed its records, and is not
+            intact if some of its records could not be read, or have an unknown outcome. These have no row.
+        holes: What the cleaner has removed from each partition.
+        undecoded: Says which records have an id that cannot be read, if any.
+        has_tombstones: Some records have no value, and the id is in the value.
+    """
+
+    def __init__(
+        self,
+        run: ActiveRun,
+        reader: int,
+        read: TopicReadings,
+        signs: Sequence[Sign],
+        *,
+        sifted: DataFrame,
+        parcels: DataFrame,
+    ) -> None:
+        """`sifted` and `parcels` have the rows of all producers."""
+        self.reader = reader
+        self.entry = read.entry
+        self.settled_times = read.settled_times
+        self.logs = _apply_signs(run, read, signs)
+        self.holes = _count_holes(read, self.logs, signs)
+        self.undecoded = _describe_undecoded(read.logs, signs)
+        self.has_tombstones = any(sign.is_tombstone for sign in signs)
+        self._run = run
+        self._read = read
+        self._sifted = sifted
+        self._parcels = parcels
+
+    @cached_property
+    def rows(self) -> DataFrame:
+        """One for each record that has passed the sieve. See `describe_records`."""
+        events = self._sifted.where(f"reader = {self.reader:d} AND {IS_RECORD}")
+        return self._describe(events.select("reader", *RECORD.names))
+
+    @cached_property
+    def transactions(self) -> DataFrame:
+        """The rows of `silver.partition_txn` of its logs."""
+        return read_transactions(self._run, self._read.readings, Span.HISTORY)
+
+    def read_candidates(self, offsets: DataFrame) -> DataFrame:
+        """Takes a column `offset`. Returns rows for at least all records there, even if the sieve has dropped them."""
+        parcels = self._parcels.where(f"reader = {self.reader:d}")
+        events = unpack_candidates(parcels, RECORD, offsets)
+        return self._describe(events.selectExpr("*", f"{self.reader:d} AS reader"))
+
+    def _describe(self, events: DataFrame) -> DataFrame:
+        return describe_records(place_events(events, {self.reader: self._read})).drop("reader")
+
+
+def list_readings(
     entry: DeclaredApplication,
     logs: Sequence[Log],
     earlier: EarlierRun,
-    hash_key: bytes,
-) -> PackedRecords:
-    """Reads the payloads now. Reading `n` is the unbroken part of log `n`, and the later ones are compacted parts.
-
-    The offsets of a reading that are due are those after the last send that the earlier run has seen.
-    """
+    *,
+    starts: Mapping[Partition, int] = MappingProxyType({}),
+    settled_times: range = range(0),
+) -> TopicReadings:
+    """The offsets of a reading that are due are those after the last send that the earlier run has seen."""
     assert entry.by
     rule = DeliveryRule(
         bounds=(1, 1),
@@ -107,7 +139,7 @@ def read_topic_records(
         has_table=False,
         has_sends=True,
     )
-    parts = [(log, range(log.start, log.end)) for log in logs]
+    parts = [(log, range(max(log.start, starts.get(log.key, 0)), log.end)) for log in logs]
     borders = [
         min(max(earlier.get_borders(log).seen_end, log.readable_start), log.start) for log in logs
     ]
@@ -131,57 +163,48 @@ def read_topic_records(
         )
         for number, (log, offsets) in enumerate(parts)
     ]
-    transactions = read_transactions(run, readings, Span.HISTORY)
-    decoders = list(map(load_decoder, run.config.gate.records.formats))
-    # The size of the source is not known yet. Most have a row for each record.
-    task_count = count_tasks(run, readings, sum(len(offsets) for _, offsets in parts))
-    read = partial(_read_events, decoders, hash_key)
-    parcels = pack_events(share_logs(run, readings, transactions), read, task_count)
-    return PackedRecords(logs, readings, keep_records(parcels), task_count, transactions)
+    return TopicReadings(entry, logs, readings, settled_times)
 
 
-def describe_topic_records(
-    run: ActiveRun, entry: DeclaredApplication, packed: PackedRecords, events: DataFrame
-) -> TopicRecords:
-    """Takes the rows of `RECORD` that have passed the sieve."""
-    assert entry.by
-    logs = packed.logs
-    lacks_id = "remark IS NOT NULL"
-    if not is_in_tombstone(entry.by.output):
-        lacks_id += " OR is_tombstone"
-    signs = _collect_signs(events.where(f"({lacks_id}) AND is_aborted IS NOT TRUE"))
-    present_logs = _apply_signs(run, logs, signs)
-    return TopicRecords(
-        logs=present_logs,
-        holes=_count_holes(packed, present_logs, signs),
-        rows=_describe_records(events, logs, lacks_id),
-        read_candidates=lambda offsets: _describe_records(
-            unpack_candidates(packed.parcels, RECORD, offsets), logs, lacks_id
-        ),
-        transactions=packed.transactions,
-        undecoded=_describe_undecoded(logs, signs),
-        has_tombstones=any(sign.is_tombstone for sign in signs),
-    )
+def place_events(events: DataFrame, producers: Mapping[int, TopicReadings]) -> DataFrame:
+    """Takes rows of `RECORD` with their `reader`, and adds the columns of `_READINGS`."""
+    readings = [
+        (
+            reader,
+            number,
+            number % len(logs),
+            number >= len(logs),
+            log.stable_end,
+            not is_in_tombstone(own[number].window.by),
+        )
+        for reader, (_, logs, own, _) in producers.items()
+        for number, log in enumerate(_PARTS * list(logs))
+    ]
+    bounds = F.broadcast(make_local_frame(events.sparkSession, readings, _READINGS))
+    return events.join(bounds, ["reader", "reading"])
 
 
-def _read_events(decoders: Sequence[Decoder], hash_key: bytes, shares: Batches) -> Batches:
-    for events in read_events(decoders, hash_key, shares):
-        yield events.select(RECORD.names)
-
-
-def _collect_signs(events: DataFrame) -> list[_Sign]:
+def collect_signs(events: DataFrame) -> Mapping[int, list[Sign]]:
+    """Takes the rows of `place_events`, and returns the signs of each reader."""
     is_count = F.col("hash_high").isNull().alias("is_count")
     name = F.expr("if(hash_high IS NULL, remark, NULL)").alias("name")
-    figures = F.min("remark"), F.sum("weight"), F.min("offset"), F.max("offset")
-    totals = events.groupBy("reading", is_count, "is_tombstone", name).agg(*figures).drop("name")
-    return list(map(_Sign._make, totals.collect()))
+    totals = (
+        events.where(f"({_LACKS_ID}) AND is_aborted IS NOT TRUE")
+        .groupBy("reader", "reading", is_count, "is_tombstone", name)
+        .agg(F.min("remark"), F.sum("weight"), F.min("offset"), F.max("offset"))
+        .drop("name")
+    )
+    return group_rows(map(Sign._make, totals.collect()), attrgetter("reader"))
 
 
-def _apply_signs(run: ActiveRun, logs: Sequence[Log], signs: Sequence[_Sign]) -> list[Log]:
+def _apply_signs(run: ActiveRun, read: TopicReadings, signs: Sequence[Sign]) -> list[Log]:
     """Compares the offsets that were read with those of the copy, so that a vanished file does not look like a loss."""
-    unread = Counter({replica.replica_id: -replica.skipped_count for replica in run.replicas})
-    for log in logs:
-        unread[log.replica_id] += log.end - log.start
+    logs = read.logs
+    replicas = run.to_facts().replica_by_id
+    unread = {
+        log.replica_id: len(reading.window.read) - replicas[log.replica_id].skipped_count
+        for log, reading in zip(logs, read.readings)
+    }
     starts = {}
     for sign in signs:
         if sign.is_count and sign.reading < len(logs):
@@ -204,15 +227,15 @@ def _apply_signs(run: ActiveRun, logs: Sequence[Log], signs: Sequence[_Sign]) ->
 
 
 def _count_holes(
-    packed: PackedRecords, present_logs: Sequence[Log], signs: Sequence[_Sign]
+    read: TopicReadings, present_logs: Sequence[Log], signs: Sequence[Sign]
 ) -> dict[Partition, Holes]:
     """If a log starts later than in the copy, its unbroken part has got holes since the headers were read."""
-    unread = {reading.number: len(reading.window.read) for reading in packed.readings}
+    unread = {reading.number: len(reading.window.read) for reading in read.readings}
     for sign in signs:
         if sign.is_count and sign.remark == OFFSETS:
             unread[sign.reading] -= sign.weight
     holes = {}
-    for number, (log, present) in enumerate(zip(packed.logs, present_logs, strict=True)):
+    for number, (log, present) in enumerate(zip(read.logs, present_logs, strict=True)):
         new_count, seen_count, unseen_count = (
             max(unread[number + part * len(present_logs)], 0) for part in range(_PARTS)
         )
@@ -223,7 +246,7 @@ def _count_holes(
     return holes
 
 
-def _describe_undecoded(logs: Sequence[Log], signs: Sequence[_Sign]) -> str | None:
+def _describe_undecoded(logs: Sequence[Log], signs: Sequence[Sign]) -> str | None:
     undecoded = [sign for sign in signs if not (sign.is_count or sign.is_tombstone)]
     if not undecoded:
         return None
@@ -232,28 +255,26 @@ def _describe_undecoded(logs: Sequence[Log], signs: Sequence[_Sign]) -> str | No
     return f"the id of some records of {log.name} (first at offset {first.first_offset}) cannot be read: {first.remark}"
 
 
-def _describe_records(events: DataFrame, logs: Sequence[Log], lacks_id: str) -> DataFrame:
-    readings = [
-        (number, number % len(logs), number >= len(logs), log.stable_end)
-        for number, log in enumerate(_PARTS * list(logs))
-    ]
-    bounds = F.broadcast(make_local_frame(events.sparkSession, readings, _READINGS))
-    return (
-        events.where("hash_high IS NOT NULL")
-        .join(bounds, "reading")
-        .selectExpr(
-            "log",
-            "offset",
-            "producer_id",
-            "is_tombstone",
-            "field_hashes",
-            f"if({lacks_id}, NULL, hash_high) AS hash_high",
-            f"if({lacks_id}, NULL, hash_low) AS hash_low",
-            "NOT is_aborted AS is_readable",
-            f"zone != {Zone.EARLIER} AS is_new",
-            "NOT (is_aborted OR is_tombstone OR is_compacted AND is_transactional) AS is_certain",
-            # After the first open transaction, an aborted record may still be sent again in an open one.
-            "is_aborted AND offset >= stable_end AS is_open",
-            "is_aborted AND offset < stable_end AS is_aborted",
-        )
+def describe_records(events: DataFrame) -> DataFrame:
+    """Takes the rows of `place_events`, and returns those of records.
+
+    `log` is the position in `TopicRecords.logs`, and the hashes are null if a record has no id. `is_readable`,
+    `is_open` and `is_aborted` say how its transaction stands. `is_certain` marks a readable record that can prove a
+    repeat: it is no tombstone, and the log still shows that it was committed.
+    """
+    return events.where("hash_high IS NOT NULL").selectExpr(
+        "reader",
+        "log",
+        "offset",
+        "producer_id",
+        "is_tombstone",
+        "field_hashes",
+        f"if({_LACKS_ID}, NULL, hash_high) AS hash_high",
+        f"if({_LACKS_ID}, NULL, hash_low) AS hash_low",
+        "NOT is_aborted AS is_readable",
+        f"zone != {Zone.EARLIER} AS is_new",
+        "NOT (is_aborted OR is_tombstone OR is_compacted AND is_transactional) AS is_certain",
+        # After the first open transaction, an aborted record may still be sent again in an open one.
+        "is_aborted AND offset >= stable_end AS is_open",
+        "is_aborted AND offset < stable_end AS is_aborted",
     )

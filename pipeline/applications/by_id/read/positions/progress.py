@@ -8,7 +8,6 @@ from pipeline.applications.by_id.read.topics.logs import PipelineLogs
 from pipeline.bronze.inputs.spark_checkpoint import SparkCheckpoint
 from pipeline.model.keys import Partition
 from pipeline.model.query import Query, Span
-from pipeline.silver.facts import Facts
 
 
 class Moments(NamedTuple):
@@ -54,28 +53,49 @@ class Progress(NamedTuple):
     passed_start_ms: int | None = None
 
 
-_EFFECTIVE = """
+class _AskedProgress(NamedTuple):
+    """A row of the input `wanted`, with its answer."""
+
+    group_id: str
+    topic: str
+    partition: int
+    start: int
+    due_ms: int
+    proven_ms: int
+    cut_ms: int
+    exact_ms: int
+    whole_since_ms: int
+    progress: Progress
+
+
+_WANTED = (
+    "group_id string, topic string, partition int, start bigint, due_ms bigint, proven_ms bigint, cut_ms bigint, "
+    "exact_ms bigint, whole_since_ms bigint"
+)
+_ASKED = ", ".join(_AskedProgress._fields[:-1])
+_EFFECTIVE = f"""
     SELECT /*+ BROADCAST(wanted) */ *, coalesce(marker_ms, append_ms) AS time_ms,
-        is_transactional AND :exact_ms >= 0 AS is_exact,
+        is_transactional AND exact_ms >= 0 AS is_exact,
         last(committed_offset) OVER (
-            PARTITION BY topic, partition ORDER BY record_offset
+            PARTITION BY {_ASKED} ORDER BY record_offset
             ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING) AS position
-    FROM {transaction_input} JOIN {wanted} AS wanted USING (group_id, topic, partition)
+    FROM {{transaction_input}} JOIN {{wanted}} AS wanted USING (group_id, topic, partition)
     WHERE outcome = 'committed' AND committed_offset >= 0
         AND coalesce(count_reason, '') NOT IN ('topic_recreated', 'offset_deleted')"""
 """The commits that took effect, each with the time at which it did, and with the group's last position."""
 
 _AGED = """
-    SELECT *, time_ms <= :due_ms OR (is_exact AND time_ms <= :exact_ms) AS is_due,
-        time_ms <= :proven_ms OR (is_exact AND time_ms <= :exact_ms) AS is_proven,
-        first_offset < committed_offset AND coalesce(previous_append_ms, 0) > :whole_since_ms AS has_moved
+    SELECT *, time_ms <= due_ms OR (is_exact AND time_ms <= exact_ms) AS is_due,
+        time_ms <= proven_ms OR (is_exact AND time_ms <= exact_ms) AS is_proven,
+        first_offset < committed_offset AND coalesce(previous_append_ms, 0) > whole_since_ms AS has_moved
     FROM {effective}"""
 """Compares each commit with the `Moments`, and says whether it has passed input that the present outputs must have."""
 
 _COMMITS = Query(
-    Progress,
-    """
-    SELECT topic, partition, position,
+    _AskedProgress,
+    f"""
+    SELECT {_ASKED}, struct(
+        topic, partition, position,
         greatest(max(if(first_offset != committed_offset, time_ms, NULL)),
             min(if(committed_offset = position, time_ms, NULL))) AS position_ms,
         min_by(committed_offset, record_offset) AS first_offset, min(time_ms) AS first_ms,
@@ -85,18 +105,19 @@ _COMMITS = Query(
             min(if(is_due AND has_moved, first_offset, NULL))) AS moved_from,
         max_by(committed_offset, if(is_due, record_offset, NULL)) AS due_offset,
         max_by(committed_offset, if(is_proven, record_offset, NULL)) AS proven_offset,
-        min_by(committed_offset, if(time_ms > :cut_ms, record_offset, NULL)) AS uncut_offset,
+        min_by(committed_offset, if(time_ms > cut_ms, record_offset, NULL)) AS uncut_offset,
         min(if(committed_offset >= start, time_ms, NULL)) AS passed_start_ms
-    FROM {aged} GROUP BY topic, partition, position""",
+    ) AS progress
+    FROM {{aged}} GROUP BY {_ASKED}, position""",
     views={"effective": _EFFECTIVE, "aged": _AGED},
     needs=("wanted", "transaction_input"),
-    inputs={"wanted": "group_id string, topic string, partition int, start bigint"},
+    inputs={"wanted": _WANTED},
     span=Span.NIGHTS,
 )
 
 
 def read_commits(
-    facts: Facts,
+    logs: PipelineLogs,
     group: str,
     starts: Mapping[Partition, int],
     moments: Moments,
@@ -107,9 +128,9 @@ def read_commits(
 
     What the group had read before `whole_since_ms` may have had output in a former topic, so it shows no start.
     """
-    wanted = [(group, *key, start) for key, start in starts.items()]
-    rows = facts.select(_COMMITS, wanted=wanted, whole_since_ms=whole_since_ms, **moments._asdict())
-    return {Partition(row.topic, row.partition): row for row in rows}
+    wanted = [(group, *key, start, *moments, whole_since_ms) for key, start in starts.items()]
+    rows = logs.queries.select(_COMMITS, wanted=wanted)
+    return {Partition(row.topic, row.partition): row.progress for row in rows}
 
 
 class _FinishedBatch(NamedTuple):

@@ -468,7 +468,8 @@ def read_parquet(file: File, names: Sequence[str]) -> Iterator[Piece]:
         if any(f"{field}.".startswith(f"{column}.") for field in fields.values())
     ]
     next_row = 1
-    for batch in _flatten_table(dataset.read(read)).to_batches():
+    for stored in _read_parquet_batches(dataset, read):
+        (batch,) = _flatten_table(pa.table(stored)).to_batches()
         cells = {name: _decode_dictionary(batch[field]) for name, field in fields.items()}
         yield Piece(cells, np.arange(next_row, next_row + len(batch)))
         next_row += len(batch)
@@ -479,10 +480,19 @@ def read_rest_of_parquet(file: File, names: Sequence[str]) -> Iterator[Piece]:
     dataset = pq.ParquetDataset(file.path, filesystem=file.system)
     others = [column for column in dataset.schema.names if not find_columns(column, names)]
     next_row = 1
-    for batch in dataset.read(others).to_batches() if others else ():
+    for batch in _read_parquet_batches(dataset, others) if others else ():
         cells = {name: _decode_dictionary(batch[name]) for name in others}
         yield Piece(cells, np.arange(next_row, next_row + len(batch)))
         next_row += len(batch)
+
+
+def _read_parquet_batches(
+    dataset: pq.ParquetDataset, columns: list[str]
+) -> Iterator[pa.RecordBatch]:
+    """A scan of a whole file would read ahead without a limit."""
+    for fragment in dataset.fragments:
+        for row_group in fragment.split_by_row_group():
+            yield from filter(len, row_group.to_batches(schema=dataset.schema, columns=columns))
 
 
 def _decode_dictionary(cells: pa.Array) -> pa.Array:

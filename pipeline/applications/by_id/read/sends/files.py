@@ -5,7 +5,7 @@ No message holds a value of the file, because messages are stored and a value ma
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import reduce
+from functools import partial, reduce
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -60,8 +60,8 @@ class UnreadableSends(ConfigError):
         super().__init__(f"the file {sanitise(redact(path))} {self.problem}")
 
 
-class SendsFile(NamedTuple):
-    """The sends of a file.
+class SendsPiece(NamedTuple):
+    """Some sends of a file.
 
     Attributes:
         rows: The declared columns under their declared names, and `LINE`. Times are milliseconds since 1970.
@@ -86,8 +86,10 @@ def read_sends_file(
     outcome_column: str | None = None,
     topic_column: str | None = None,
     field_columns: Sequence[str] = (),
-) -> SendsFile:
+) -> Iterator[SendsPiece]:
     """Reads CSV, JSON lines or Parquet, by the ending of the path. Raises `UnreadableSends`.
+
+    The last piece has no rows, and only that one can have an `unfinished_line`.
 
     Args:
         columns: Those with ids. A text of only spaces is null.
@@ -118,21 +120,17 @@ def read_sends_file(
         file = File(*open_file_system(path))
         pieces = _read_pieces(file, names, is_verifiable_producer)
         is_csv = not is_verifiable_producer and _READERS[_get_ending(file)] is _CSV
+        convert = partial(_convert_piece, converters, columns, time_column, trims_ids=is_csv)
         # The producer may still be writing. So the end is looked at before and after the rows.
         was_unfinished = is_csv and file.may_be_half_written()
-        parts = [_convert_piece(piece, converters, columns, time_column) for piece in pieces]
+        last_line = None
+        for piece in pieces:
+            sends = convert(piece)
+            last_line = pc.max(sends.rows[LINE]).as_py() or last_line
+            yield sends
         is_unfinished = was_unfinished or (is_csv and file.may_be_half_written())
-    if not parts:
-        nothing = Piece(
-            dict.fromkeys(names, pa.array([], pa.string())), pa.array([], pa.int64()).to_numpy()
-        )
-        parts = [_convert_piece(nothing, converters, columns, time_column)]
-    rows = pa.concat_tables(part.rows for part in parts)
-    with_spaces = pa.concat_tables(part.with_spaces for part in parts)
-    for name in () if is_csv else columns:
-        rows = rows.set_column(rows.schema.get_field_index(name), name, with_spaces[name])
-    unfinished_line = pc.max(rows[LINE]).as_py() if is_unfinished else None
-    return SendsFile(rows, with_spaces, all(part.has_time_zone for part in parts), unfinished_line)
+    nothing = Piece(dict.fromkeys(names, pa.array([], pa.string())), np.empty(0, np.int64))
+    yield convert(nothing)._replace(unfinished_line=last_line if is_unfinished else None)
 
 
 def read_other_columns(path: str, declared: Sequence[str], lines: Sequence[int]) -> pa.Table | None:
@@ -179,11 +177,13 @@ def _read_pieces(file: File, names: Sequence[str], is_verifiable_producer: bool)
 
 
 def _convert_piece(
-    piece: Piece,
     converters: Mapping[str, _Convert],
     id_columns: Sequence[str],
     time_column: str | None,
-) -> SendsFile:
+    piece: Piece,
+    *,
+    trims_ids: bool,
+) -> SendsPiece:
     cells = {name: file_values.read_texts(column) for name, column in piece.cells.items()}
     has_value = reduce(pc.or_, map(pc.is_valid, cells.values()))
     cells, lines = file_formats.keep_rows_of_piece(Piece(cells, piece.lines), has_value)
@@ -200,7 +200,9 @@ def _convert_piece(
             raise FileProblem(f"has the type {column.type} in its column {name}") from None
     untrimmed = file_formats.keep_rows_of_piece(piece, has_value).cells
     ids = {name: file_values.restore_spaces(cells[name], untrimmed[name]) for name in id_columns}
-    return SendsFile(pa.table({**cells, LINE: lines}), pa.table(ids), has_time_zone)
+    if not trims_ids:
+        cells |= ids
+    return SendsPiece(pa.table({**cells, LINE: lines}), pa.table(ids), has_time_zone)
 
 
 def _explain_failure(path: str, error: Exception) -> str:

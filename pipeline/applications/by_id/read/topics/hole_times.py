@@ -17,7 +17,7 @@ from pipeline.model.query import Query, Span
 
 
 class DatedHoles(NamedTuple):
-    """So many holes of a log were written by `until_ms`.
+    """So many holes of a log between `start` and `stop` were written by `until_ms`.
 
     Attributes:
         newest_ms: The highest timestamp of a client in the log.
@@ -30,6 +30,8 @@ class DatedHoles(NamedTuple):
     is_broker_time: bool
     newest_ms: int | None
     disorder_ms: int | None
+    start: int
+    stop: int
 
 
 _STAMPED = """
@@ -40,25 +42,26 @@ _COUNTED = """
         greatest(least(base_offset, stop) - coalesce(lag(last_offset) OVER in_order + 1, start), 0)
             + if(NOT is_control AND base_offset >= start AND last_offset < stop,
                 last_offset - base_offset + 1 - records_count, 0) AS hole_count
-    FROM {stamped} WINDOW in_order AS (PARTITION BY replica_id ORDER BY base_offset)"""
+    FROM {stamped} WINDOW in_order AS (PARTITION BY replica_id, start, stop ORDER BY base_offset)"""
 """Each batch with the holes before it and in it."""
 _DATED = """
-    SELECT replica_id, hole_count,
+    SELECT replica_id, start, stop, hole_count,
         min(if(is_control AND max_timestamp_ms > 0, max_timestamp_ms, NULL)) OVER from_end AS marker_ms,
         min(if(client_ms IS NULL, NULL, reached_ms)) OVER from_end AS next_ms,
         max(client_ms) OVER whole AS newest_ms, max(reached_ms - client_ms) OVER whole AS disorder_ms
     FROM {counted}
-    WINDOW from_end AS (PARTITION BY replica_id ORDER BY base_offset DESC), whole AS (PARTITION BY replica_id)"""
+    WINDOW from_end AS (PARTITION BY replica_id, start, stop ORDER BY base_offset DESC),
+        whole AS (PARTITION BY replica_id, start, stop)"""
 _AGE = "floor(log(1.05, greatest(:copied_ms - coalesce(marker_ms, next_ms), 60000)))"
 """Ages that differ by less than 5 % share a row, so a log has at most a few hundred."""
 _HOLES = Query(
     DatedHoles,
     f"""SELECT replica_id, sum(hole_count) AS hole_count, max(until_ms) AS until_ms, is_broker_time, newest_ms,
-        disorder_ms
+        disorder_ms, start, stop
     FROM (SELECT *, coalesce(marker_ms, next_ms) AS until_ms, marker_ms IS NOT NULL AS is_broker_time, {_AGE} AS age
         FROM {{dated}})
     WHERE hole_count > 0 AND until_ms IS NOT NULL
-    GROUP BY replica_id, is_broker_time, newest_ms, disorder_ms, age""",
+    GROUP BY replica_id, start, stop, is_broker_time, newest_ms, disorder_ms, age""",
     views={"stamped": _STAMPED, "counted": _COUNTED, "dated": _DATED},
     needs=("marks",),
     inputs={"marks": "replica_id bigint, start bigint, stop bigint"},
@@ -83,7 +86,7 @@ def date_holes(
         return is_recent and (holes.disorder_ms or 0) <= delay_ms
 
     marks = [(log.replica_id, log.readable_start, log.start) for log in logs]
-    rows = all_logs.facts.select(_HOLES, marks=marks, copied_ms=all_logs.copied_ms)
+    rows = all_logs.queries.select(_HOLES, marks=marks, copied_ms=all_logs.copied_ms)
     return group_rows(filter(is_reliable, rows), lambda holes: holes.replica_id)
 
 

@@ -1,9 +1,10 @@
 """Adds to each `CopiedLog` what a pipeline needs: where consumers stop, and until when the log was copied."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
+from pipeline.applications.by_id.read.shared_queries import SharedQueries
 from pipeline.applications.by_id.read.topics.topic_partitions import TopicPartitions
 from pipeline.bronze.coverage.copied_log import find_copy_times
 from pipeline.bronze.coverage.replicas.replica_facts import ReplicaFacts
@@ -14,7 +15,7 @@ from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.replay.markers.labels import TxnJudgement
 from pipeline.silver.facts import Facts
 from pipeline.silver.ledger_logs import describe_logs
-from pipeline.silver.readable_records import Offsets, Readable, count_readable
+from pipeline.silver.readable_records import Offsets, Readable, select_readable
 from schemas.codes import INTERNAL_TOPICS
 
 _LONGEST_COPY_MS = 86_400_000
@@ -146,13 +147,14 @@ _END_AT = Query(
 
 
 class FirstWrite(NamedTuple):
-    """When the first batch that a log still has was written, at the latest.
+    """When the first batch from `start` on was written, at the latest.
 
     Attributes:
         disorder_ms: Among the first batches, one is so much older than an earlier one.
     """
 
     replica_id: int
+    start: int
     time_ms: int
     is_broker_time: bool
     disorder_ms: int
@@ -168,18 +170,21 @@ _KEPT = """
     FROM (SELECT * FROM {batch} WHERE :marks) JOIN {marks} AS mark USING (replica_id)
     WHERE last_offset >= start AND max_timestamp_ms > 0"""
 _DISORDER = f"""
-    SELECT replica_id,
-        max(max_timestamp_ms) OVER (PARTITION BY replica_id ORDER BY base_offset) - max_timestamp_ms AS disorder_ms
+    SELECT replica_id, start,
+        max(max_timestamp_ms) OVER (PARTITION BY replica_id, start ORDER BY base_offset) - max_timestamp_ms
+            AS disorder_ms
     FROM {{kept}} WHERE base_offset < start + {_SAMPLED_OFFSETS}"""
 _FIRST_WRITES = Query(
     FirstWrite,
-    """SELECT replica_id, coalesce(marker_ms, client_ms) AS time_ms, marker_ms IS NOT NULL AS is_broker_time,
+    """SELECT replica_id, start, coalesce(marker_ms, client_ms) AS time_ms, marker_ms IS NOT NULL AS is_broker_time,
         coalesce(disorder_ms, 0) AS disorder_ms
     FROM (
-        SELECT replica_id, min_by(max_timestamp_ms, base_offset) AS client_ms,
+        SELECT replica_id, start, min_by(max_timestamp_ms, base_offset) AS client_ms,
             min(if(is_control, max_timestamp_ms, NULL)) AS marker_ms
         FROM {kept} GROUP BY ALL
-    ) LEFT JOIN (SELECT replica_id, max(disorder_ms) AS disorder_ms FROM {disorder} GROUP BY ALL) USING (replica_id)""",
+    ) LEFT JOIN (
+        SELECT replica_id, start, max(disorder_ms) AS disorder_ms FROM {disorder} GROUP BY ALL
+    ) USING (replica_id, start)""",
     views={"kept": _KEPT, "disorder": _DISORDER},
     needs=("marks",),
     inputs={"marks": "replica_id bigint, start bigint"},
@@ -192,11 +197,13 @@ class PipelineLogs:
 
     Attributes:
         copied_ms: When the copy began, or else the newest time in it.
+        queries: For the small questions that many declarations have.
         partitions: Those that each topic is known to have, even if the copy lacks them.
     """
 
     def __init__(self, facts: Facts) -> None:
         self.facts = facts
+        self.queries = SharedQueries(facts.select)
         broker_ms = max(find_copy_times(facts.plan, facts.replicas).values(), default=0)
         newest_ms = broker_ms or max(
             (log.last_timestamp_ms or 0 for log in facts.replicas), default=0
@@ -250,25 +257,32 @@ class PipelineLogs:
     def find_offsets_after(self, logs: Iterable[Log], time_ms: int) -> dict[Partition, int]:
         """Returns where the first batch with a later timestamp begins, for the logs that have one."""
         keys = {log.replica_id: log.key for log in logs}
-        rows = self.facts.select(_FIRST_AFTER, marks=[(replica, time_ms) for replica in keys])
+        rows = self.queries.select(_FIRST_AFTER, marks=[(replica, time_ms) for replica in keys])
         return {keys[row.replica_id]: row.offset for row in rows}
 
     def find_ends_at(self, logs: Sequence[Log], time_ms: int) -> dict[Partition, int]:
         """Returns the offsets from which every batch has a timestamp between some time and that of the copy."""
         marks = [(log.replica_id, time_ms) for log in logs]
-        rows = self.facts.select(_END_AT, marks=marks, latest_ms=self.copied_ms + _LONGEST_COPY_MS)
+        rows = self.queries.select(
+            _END_AT, marks=marks, latest_ms=self.copied_ms + _LONGEST_COPY_MS
+        )
         ends = {row.replica_id: row.offset for row in rows}
         return {log.key: max(ends.get(log.replica_id, 0), log.readable_start) for log in logs}
 
     def find_first_writes(self, logs: Iterable[Log]) -> dict[int, FirstWrite]:
-        rows = self.facts.select(_FIRST_WRITES, marks=[(log.replica_id, log.start) for log in logs])
+        rows = self.queries.select(
+            _FIRST_WRITES, marks=[(log.replica_id, log.start) for log in logs]
+        )
         return {row.replica_id: row for row in rows}
 
     def find_waits(self, positions: Iterable[tuple[Log, int]]) -> dict[int, Readable]:
         """Returns by replica id the readable records at or after a position, for the logs that have some."""
         wanted = [Offsets(log.replica_id, offset, log.stable_end) for log, offset in positions]
-        counts = count_readable(self.facts, wanted)
+        counts = self.count_readable(wanted)
         return {offsets.replica_id: readable for offsets, readable in counts.items()}
+
+    def count_readable(self, wanted: Iterable[Offsets]) -> Mapping[Offsets, Readable]:
+        return select_readable(self.queries.select, wanted)
 
     def list_open(self, log: Log) -> list[OpenTransaction]:
         replica = self._replicas[log.replica_id]

@@ -1,0 +1,212 @@
+"""Takes all declared producers through the steps of their comparison. Each step is one plan for all of them."""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
+from typing import NamedTuple, Protocol
+
+from pyspark.sql import DataFrame
+
+from pipeline.applications.by_id.account.sends import settled_sends
+from pipeline.applications.by_id.account.sends.check import SendCheck, SendResult
+from pipeline.applications.by_id.match.decoding import Reader, decode_logs
+from pipeline.applications.by_id.match.matching import count_tasks
+from pipeline.applications.by_id.match.sends.join import match_sends
+from pipeline.applications.by_id.match.sends.matching import SendMatch
+from pipeline.applications.by_id.match.sends.sieve import RECORD
+from pipeline.applications.by_id.match.sends.topic_records import TopicReadings, list_readings
+from pipeline.applications.by_id.read.declared_logs import (
+    list_outputs,
+    require_one_copy,
+    require_payloads,
+)
+from pipeline.applications.by_id.read.earlier import EarlierRun, find_earlier_run
+from pipeline.applications.by_id.read.sends.packed_sends import (
+    NoteObstacle,
+    PackedSends,
+    pack_files,
+    pack_table,
+)
+from pipeline.applications.by_id.read.topics.logs import Log, PipelineLogs
+from pipeline.settings.applications import DeclaredApplication
+from pipeline.settings.config import Config
+from pipeline.silver.run import ActiveRun
+from pipeline.spark.unions import unite
+from pipeline.storage.tables.job_names import name_subject
+
+_LARGE_OFFSETS = 100_000
+
+
+class MapDeclarations(Protocol):
+    """Does some work for each of many items, so that they share their small queries."""
+
+    def __call__[Item, Result](
+        self, work: Callable[[Item], Result], items: Iterable[Item], /
+    ) -> list[Result]: ...
+
+
+def name_declaration(config: Config, entry: DeclaredApplication) -> AbstractContextManager[None]:
+    """The jobs of the block have its place in the settings."""
+    return name_subject(f"applications.{config.applications.index(entry)}")
+
+
+class _Producer(NamedTuple):
+    entry: DeclaredApplication
+    logs: list[Log]
+    earlier: EarlierRun
+
+
+class Producers:
+    """The producers of one run. Call `open`, `read_sources`, `list_readers` and `compare`, in this order.
+
+    A producer has a number, which marks its parcels. One that cannot be compared is left out of the later steps.
+    """
+
+    def __init__(
+        self,
+        run: ActiveRun,
+        logs: PipelineLogs,
+        hash_key: bytes,
+        *,
+        note_obstacle: NoteObstacle,
+        map_declarations: MapDeclarations,
+    ) -> None:
+        self._run = run
+        self._logs = logs
+        self._hash_key = hash_key
+        self._note_obstacle = note_obstacle
+        self._map = map_declarations
+        self._producers: dict[int, _Producer] = {}
+        self._task_count = 1
+        self._sends: PackedSends | None = None
+        self._readings: dict[int, TopicReadings] = {}
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the topics or the files have so many rows that generating code pays off."""
+        sources = self._sends.sources.values() if self._sends else ()
+        row_count = sum(own.row_count or 0 for own in sources)
+        return max(self._count_offsets(), row_count) > _LARGE_OFFSETS
+
+    def list_unpinned(self) -> list[DeclaredApplication]:
+        """Returns those whose sends Spark may be unable to read again."""
+        sources = self._sends.sources if self._sends else {}
+        return [
+            own.entry
+            for number, own in self._producers.items()
+            if number not in sources or not sources[number].is_pinned
+        ]
+
+    def open(self, entries: Sequence[DeclaredApplication]) -> None:
+        self._producers = dict(enumerate(filter(None, map(self._open, entries))))
+
+    def _open(self, entry: DeclaredApplication) -> _Producer | None:
+        with self._note_obstacle(entry):
+            earlier = find_earlier_run(self._run, self._logs, entry)
+            require_one_copy(self._logs)
+            logs = list_outputs(self._logs, entry.output_topics)
+            require_payloads(logs)
+            return _Producer(entry, logs, earlier)
+        return None
+
+    def _count_offsets(self) -> int:
+        logs = (log for own in self._producers.values() for log in own.logs)
+        return sum(log.end - log.readable_start for log in logs)
+
+    def read_sources(self) -> None:
+        if not self._producers:
+            return
+        # The sizes of the sources are not known yet. Most have a row for each record.
+        self._task_count = count_tasks(self._run, [], 2 * self._count_offsets())
+        entries = {number: own.entry for number, own in self._producers.items()}
+        files = {number: own for number, own in entries.items() if own.sent and own.sent.file}
+        tables = [number for number in entries if number not in files]
+        parts = list(filter(None, self._map(self._read_table, tables)))
+        if files:
+            pack = partial(pack_files, hash_key=self._hash_key, task_count=self._task_count)
+            parts.append(pack(self._run.spark, files, self._note_obstacle))
+        sources = {number: own for part in parts for number, own in part.sources.items()}
+        self._producers = {number: self._producers[number] for number in sorted(sources)}
+        if sources:
+            self._sends = PackedSends(unite([part.parcels for part in parts]), sources)
+
+    def _read_table(self, number: int) -> PackedSends | None:
+        entry = self._producers[number].entry
+        with self._note_obstacle(entry):
+            return pack_table(
+                self._run.spark, number, entry, hash_key=self._hash_key, task_count=self._task_count
+            )
+        return None
+
+    def list_readers(self) -> dict[int, Reader]:
+        """Chooses the offsets that are read."""
+        if self._sends is None:
+            return {}
+        stored = {
+            number: settled
+            for number, own in self._producers.items()
+            if (settled := settled_sends.find_settled(own.entry, self._logs, own.logs, own.earlier))
+        }
+        times = {number: own.times for number, own in stored.items()}
+        counts = settled_sends.count_rows(self._sends.parcels, times)
+        unchanged = [number for number, own in stored.items() if own.counts == counts[number]]
+        self._readings = {number: self._cover_logs(number) for number in self._producers}
+        new_parts = self._map(lambda number: self._cover_new(number, times[number]), unchanged)
+        self._readings.update(zip(unchanged, new_parts, strict=True))
+        return self._to_readers(self._readings)
+
+    def _cover_logs(self, number: int) -> TopicReadings:
+        return list_readings(*self._producers[number])
+
+    def _cover_new(self, number: int, settled_times: range) -> TopicReadings:
+        assert self._sends
+        entry, logs, earlier = self._producers[number]
+        source = self._sends.sources[number]
+        starts = settled_sends.find_starts(
+            entry, source, self._logs, logs, earlier, settled_end_ms=settled_times.stop
+        )
+        return list_readings(entry, logs, earlier, starts=starts, settled_times=settled_times)
+
+    def _to_readers(self, readings: Mapping[int, TopicReadings]) -> dict[int, Reader]:
+        return {
+            number: Reader(own.readings, self._task_count, RECORD.names)
+            for number, own in readings.items()
+        }
+
+    def compare(self, parcels: DataFrame) -> list[SendResult]:
+        """Takes the result of `decode_logs` for its readers."""
+        results = self._compare(self._readings, parcels)
+        if whole := {own: self._cover_logs(own) for own in self._readings if own not in results}:
+            parcels = decode_logs(self._run, self._to_readers(whole), self._hash_key)
+            results |= self._compare(whole, parcels)
+        return self._add_settled(dict(sorted(results.items())))
+
+    def _compare(
+        self, readings: Mapping[int, TopicReadings], parcels: DataFrame
+    ) -> dict[int, SendResult]:
+        """Leaves out the producers that need their whole topics."""
+        assert self._sends
+        matches = match_sends(self._run, readings, self._sends, parcels, self._task_count)
+        results = self._map(partial(self._check, matches), matches)
+        return {number: own for number, own in zip(matches, results, strict=True) if own}
+
+    def _check(self, matches: Mapping[int, SendMatch], number: int) -> SendResult | None:
+        match = matches[number]
+        with name_declaration(self._run.config, match.entry):
+            return SendCheck(
+                self._run, self._logs, self._producers[number].earlier, match
+            ).compare()
+
+    def _add_settled(self, results: Mapping[int, SendResult]) -> list[SendResult]:
+        assert self._sends
+        times = {number: own.settled_times for number, own in results.items() if own.settled_times}
+        counts = settled_sends.count_rows(self._sends.parcels, times)
+        completed = dict(results)
+        for number, (row_count, acknowledged_count) in counts.items():
+            row = results[number].row._replace(
+                settled_start_ms=times[number].start,
+                settled_row_count=row_count,
+                settled_acknowledged_count=acknowledged_count,
+            )
+            completed[number] = results[number]._replace(row=row)
+        return list(completed.values())

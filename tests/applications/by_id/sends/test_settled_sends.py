@@ -1,0 +1,84 @@
+"""A night reads only the new records of a healthy producer, and still has the findings of a full audit."""
+
+import random
+
+import pytest
+
+from tests.applications.by_id.sends.simulated_producers import OUTBOX, Audit, Sender
+from tests.applications.simulated import Broker
+from tests.support.decoded_offsets import count_decoded
+
+pytestmark = pytest.mark.slow
+
+OLD_COUNT = 300
+HEALTHY = ("acknowledged", "outbox", "retried", "cut")
+FAULTS = {
+    "lost": [("lost", 1)],
+    "sent_again": [("repeated", 1)],
+    "written_again": [("repeated", 1)],
+    "late_row": [("lost", 1)],
+    "late_answer": [("lost", 1)],
+    "late_record": [("aborted", 1)],
+}
+
+
+@pytest.fixture(scope="module")
+def nights(spark, tmp_path_factory):
+    """Returns the second and the third night, each with the numbers of the offsets that it has decoded."""
+    broker, root = Broker(random.Random(0)), tmp_path_factory.mktemp("settled")
+    senders = {name: Sender(broker, name) for name in (*HEALTHY, *FAULTS)}
+    senders["outbox"].columns = senders["late_row"].columns = OUTBOX
+
+    def send(*ids):
+        for sender in senders.values():
+            sender.send(*ids)
+        return sender.wait()
+
+    send("first")
+    senders["retried"].drop("old-0", "never", outcome="failed")
+    senders["late_answer"].drop("doubtful", outcome="unknown")
+    senders["late_record"].drop("refused", outcome="failed")
+    send(*(f"old-{number}" for number in range(OLD_COUNT)))
+    send("evening")
+    Audit(spark, root, list(senders.values()), incremental=True)
+
+    broker.log_starts[senders["cut"].partition] = 100
+    senders["lost"].drop("x")
+    senders["sent_again"].send("old-7")
+    senders["written_again"].write("old-7")
+    senders["late_row"].rows.append(senders["late_row"].rows[7] | {"id": "x"})
+    senders["late_answer"].rows[1]["outcome"] = "acknowledged"
+    senders["late_record"].write("refused")
+    senders["outbox"].wait()
+    send("a", "b", "c")
+    with count_decoded() as second_counts:
+        second = Audit(spark, root, list(senders.values()), incremental=True)
+    send("d", "e", "f")
+    senders["outbox"].drop("pending")
+    with count_decoded() as third_counts:
+        third = Audit(spark, root, [senders[name] for name in HEALTHY], incremental=True)
+    return (second, second_counts), (third, third_counts)
+
+
+@pytest.mark.parametrize("night", [0, 1])
+@pytest.mark.parametrize("name", HEALTHY)
+def test_a_healthy_night_decodes_few_records_and_counts_all_sends(nights, name, night):
+    audit, decoded = nights[night]
+    assert 0 < decoded[name] <= OLD_COUNT / 10
+    assert (audit.list_faults(name), audit.rows[name]["obstacle"]) == ([], None)
+    assert audit.count(name)["arrived"] == OLD_COUNT + 5 + 3 * night
+
+
+def test_a_send_without_an_acknowledgement_is_left_to_the_earlier_night(nights):
+    assert nights[0][0].count("retried")["earlier"] == 1
+
+
+def test_a_new_send_without_a_record_is_pending(nights):
+    assert nights[1][0].count("outbox")["pending"] == 1
+
+
+@pytest.mark.parametrize("name", FAULTS)
+def test_a_fault_is_found_in_the_whole_topic(nights, name):
+    audit, decoded = nights[0]
+    assert audit.list_faults(name) == FAULTS[name]
+    assert decoded[name] > OLD_COUNT
