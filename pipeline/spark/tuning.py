@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from typing import TYPE_CHECKING
 
 from pipeline.spark_compat import check_pyspark, silence_pandas_warning
@@ -100,6 +100,12 @@ def tune_for_tables(spark: SparkSession) -> AbstractContextManager[None]:
     return override_settings(
         spark, {name: value for name, value in wanted.items() if spark.conf.isModifiable(name)}
     )
+
+
+@contextmanager
+def tune_for_comparison(spark: SparkSession, *, is_large: bool) -> Iterator[None]:
+    with allow_older_versions(spark), tune_for_tables(spark) if is_large else nullcontext():
+        yield
 
 
 def allow_older_versions(spark: SparkSession) -> AbstractContextManager[None]:

@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, contextmanager
 from enum import Enum, auto
 from functools import partial
 from itertools import chain
@@ -60,7 +60,7 @@ from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.record_reader import make_hash_key
 from pipeline.silver.run import ActiveRun
 from pipeline.spark.session import mute_log
-from pipeline.spark.tuning import allow_older_versions, tune_for_tables
+from pipeline.spark.tuning import tune_for_comparison
 from pipeline.spark.unions import unite
 from pipeline.spark_compat import silence_query_log
 from pipeline.storage.tables.cluster_failures import needs_new_rows
@@ -191,15 +191,13 @@ class _Stage:
         # Both the log and the settings belong to the whole session, so no thread may change them.
         with silence_query_log():
             producers.open([entry for entry in entries if entry.producer])
-            with self._tune(is_large=producers.is_large):
-                producers.read_sources()
+            producers.read_sources()
             turns = list_turns(self._plan([entry for entry in entries if not entry.producer]))
             if readers := producers.list_readers():
                 requests = [self._make_requests(own, may_continue=True) for own in turns]
                 turns = list(map(list, requests))
                 parcels = self._decode(readers, requests)
-                with self._tune(is_large=producers.is_large):
-                    self._add_sends(producers.compare(parcels))
+                self._add_sends(producers.compare(parcels))
             for pipelines in turns:
                 undecided = self._compare(pipelines, may_continue=True)
                 while undecided:
@@ -352,11 +350,8 @@ class _Stage:
         )
         return bool(self._foreign_transactions[key])
 
-    @contextmanager
-    def _tune(self, *, is_large: bool) -> Iterator[None]:
-        spark = self._run.spark
-        with allow_older_versions(spark), tune_for_tables(spark) if is_large else nullcontext():
-            yield
+    def _tune(self, *, is_large: bool) -> AbstractContextManager[None]:
+        return tune_for_comparison(self._run.spark, is_large=is_large)
 
     def _decide(self, judgement: PipelineJudgement, result: DataFrame) -> list[ranges.ProvenPart]:
         """Takes the pipeline's rows of the comparison. Keeps the losses that need more, and returns the rest."""

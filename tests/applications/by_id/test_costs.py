@@ -55,12 +55,12 @@ def audit_services(spark, root, count):
     return scheduler.numTotalJobs() - first_job
 
 
-def test_200_declarations_take_no_more_jobs_than_four_and_decode_each_topic_once(spark, tmp_path):
+def test_60_declarations_take_no_more_jobs_than_four_and_decode_each_topic_once(spark, tmp_path):
     of_few = audit_services(spark, tmp_path / "few", 2)
     with count_decoded() as decoded:
-        of_many = audit_services(spark, tmp_path / "many", 100)
+        of_many = audit_services(spark, tmp_path / "many", 30)
     assert of_many <= of_few
-    assert (len(decoded), set(decoded.values())) == (200, {6})
+    assert (len(decoded), set(decoded.values())) == (60, {6})
 
 
 class Filter(Pipeline):

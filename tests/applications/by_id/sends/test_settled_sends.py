@@ -55,8 +55,10 @@ def nights(spark, tmp_path_factory):
         second = Audit(spark, root, list(senders.values()), incremental=True)
     send("d", "e", "f")
     senders["outbox"].drop("pending")
+    for name in FAULTS:
+        senders[name].is_readable = False
     with count_decoded() as third_counts:
-        third = Audit(spark, root, [senders[name] for name in HEALTHY], incremental=True)
+        third = Audit(spark, root, list(senders.values()), incremental=True)
     return (second, second_counts), (third, third_counts)
 
 

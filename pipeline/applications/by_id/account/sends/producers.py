@@ -11,7 +11,7 @@ from pipeline.applications.by_id.account.sends import settled_sends
 from pipeline.applications.by_id.account.sends.check import SendCheck, SendResult
 from pipeline.applications.by_id.match.decoding import Reader, decode_logs
 from pipeline.applications.by_id.match.matching import count_tasks
-from pipeline.applications.by_id.match.sends.join import match_sends
+from pipeline.applications.by_id.match.sends.join import match_sends, sift_parcels
 from pipeline.applications.by_id.match.sends.matching import SendMatch
 from pipeline.applications.by_id.match.sends.sieve import RECORD
 from pipeline.applications.by_id.match.sends.topic_records import TopicReadings, list_readings
@@ -28,13 +28,16 @@ from pipeline.applications.by_id.read.sends.packed_sends import (
     pack_table,
 )
 from pipeline.applications.by_id.read.topics.logs import Log, PipelineLogs
+from pipeline.bronze.ingest.shares import count_cores
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.settings.config import Config
 from pipeline.silver.run import ActiveRun
+from pipeline.spark.tuning import tune_for_comparison
 from pipeline.spark.unions import unite
 from pipeline.storage.tables.job_names import name_subject
 
-_LARGE_OFFSETS = 100_000
+_MANY_ROWS = 100_000
+"""From so many rows on, generating code pays off."""
 
 
 class MapDeclarations(Protocol):
@@ -81,13 +84,6 @@ class Producers:
         self._sends: PackedSends | None = None
         self._readings: dict[int, TopicReadings] = {}
 
-    @property
-    def is_large(self) -> bool:
-        """Whether the topics or the files have so many rows that generating code pays off."""
-        sources = self._sends.sources.values() if self._sends else ()
-        row_count = sum(own.row_count or 0 for own in sources)
-        return max(self._count_offsets(), row_count) > _LARGE_OFFSETS
-
     def list_unpinned(self) -> list[DeclaredApplication]:
         """Returns those whose sends Spark may be unable to read again."""
         sources = self._sends.sources if self._sends else {}
@@ -121,14 +117,17 @@ class Producers:
         entries = {number: own.entry for number, own in self._producers.items()}
         files = {number: own for number, own in entries.items() if own.sent and own.sent.file}
         tables = [number for number in entries if number not in files]
-        parts = list(filter(None, self._map(self._read_table, tables)))
+        with tune_for_comparison(self._run.spark, is_large=self._count_offsets() > _MANY_ROWS):
+            parts = list(filter(None, self._map(self._read_table, tables)))
         if files:
             pack = partial(pack_files, hash_key=self._hash_key, task_count=self._task_count)
             parts.append(pack(self._run.spark, files, self._note_obstacle))
         sources = {number: own for part in parts for number, own in part.sources.items()}
         self._producers = {number: self._producers[number] for number in sorted(sources)}
         if sources:
-            self._sends = PackedSends(unite([part.parcels for part in parts]), sources)
+            # A large file comes in many small pieces, and each task of Python has a fixed cost.
+            parcels = unite([part.parcels for part in parts]).coalesce(count_cores(self._run.spark))
+            self._sends = PackedSends(parcels, sources)
 
     def _read_table(self, number: int) -> PackedSends | None:
         entry = self._producers[number].entry
@@ -186,8 +185,10 @@ class Producers:
     ) -> dict[int, SendResult]:
         """Leaves out the producers that need their whole topics."""
         assert self._sends
-        matches = match_sends(self._run, readings, self._sends, parcels, self._task_count)
-        results = self._map(partial(self._check, matches), matches)
+        sifted = sift_parcels(readings, self._sends.parcels, parcels, self._task_count)
+        with tune_for_comparison(self._run.spark, is_large=sifted.count() > _MANY_ROWS):
+            matches = match_sends(self._run, readings, self._sends, parcels, sifted)
+            results = self._map(partial(self._check, matches), matches)
         return {number: own for number, own in zip(matches, results, strict=True) if own}
 
     def _check(self, matches: Mapping[int, SendMatch], number: int) -> SendResult | None:

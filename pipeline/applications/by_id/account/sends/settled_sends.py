@@ -28,7 +28,6 @@ from pipeline.applications.by_id.read.sends.file_values import ACKNOWLEDGED
 from pipeline.applications.by_id.read.sends.files import MAX_ZONE_AHEAD_MS
 from pipeline.applications.by_id.read.sends.sources import SourceFacts
 from pipeline.applications.by_id.read.topics.logs import Log, PipelineLogs
-from pipeline.bronze.ingest.shares import count_cores
 from pipeline.model.delivery import Delivery
 from pipeline.model.keys import Partition
 from pipeline.replay.log_coverage import NEVER
@@ -121,7 +120,6 @@ def count_rows(parcels: DataFrame, times: Mapping[int, range]) -> dict[int, RowC
         return {}
     totals = (
         parcels.where(F.col("reader").isin(*times))
-        .coalesce(count_cores(parcels.sparkSession))
         .mapInArrow(partial(_count_rows, times), "reader bigint, rows bigint, acknowledged bigint")
         .groupBy("reader")
         .sum("rows", "acknowledged")

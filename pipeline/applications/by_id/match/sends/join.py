@@ -104,20 +104,27 @@ class _Dropped(NamedTuple):
     dropped_new_others: int = 0
 
 
+def sift_parcels(
+    producers: Mapping[int, TopicReadings],
+    send_parcels: DataFrame,
+    record_parcels: DataFrame,
+    task_count: int,
+) -> DataFrame:
+    """Takes producers by their numbers. The parcels may also be of other readers."""
+    parcels = send_parcels.unionByName(record_parcels).where(F.col("reader").isin(*producers))
+    settled = {number: own.settled_times for number, own in producers.items()}
+    sifted = keep_rows(sift_sends(parcels, settled, task_count))
+    return sifted.coalesce(count_cores(parcels.sparkSession))
+
+
 def match_sends(
     run: ActiveRun,
     producers: Mapping[int, TopicReadings],
     packed: PackedSends,
     record_parcels: DataFrame,
-    task_count: int,
+    sifted: DataFrame,
 ) -> dict[int, SendMatch]:
-    """Takes and returns producers by their numbers. The parcels may also be of other readers."""
-    # A large file comes in many small pieces, and each task of Python has a fixed cost.
-    cores = count_cores(run.spark)
-    send_parcels = packed.parcels.coalesce(cores)
-    parcels = send_parcels.unionByName(record_parcels).where(F.col("reader").isin(*producers))
-    settled = {number: own.settled_times for number, own in producers.items()}
-    sifted = keep_rows(sift_sends(parcels, settled, task_count)).coalesce(cores)
+    """`sifted` is the result of `sift_parcels`."""
     events = place_events(sifted.where(IS_RECORD).select("reader", *RECORD.names), producers)
     records = describe_records(events)
     described = sifted.join(_describe_producers(run, producers), "reader")
@@ -128,7 +135,7 @@ def match_sends(
     signs = collect_signs(events)
     totals = _collect_totals(described, ids, producers)
     sends = sifted.where(_IS_COMPARABLE).select("reader", *SEND.names)
-    rows = JoinedRows(send_parcels, sends, ids.where(f"NOT ({IS_EARLIER})"))
+    rows = JoinedRows(packed.parcels, sends, ids.where(f"NOT ({IS_EARLIER})"))
     return {
         number: SendMatch(
             TopicRecords(run, number, own, signs[number], sifted=sifted, parcels=record_parcels),

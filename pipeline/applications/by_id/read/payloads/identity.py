@@ -4,6 +4,7 @@ A number, a text and a header with the same characters are the same id, so an id
 A hash has two halves. Ids are equal if both halves are, and alike (see `spellings`) if only the first ones are.
 """
 
+from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta
@@ -12,9 +13,9 @@ from functools import partial
 from hashlib import blake2b
 from typing import Any, NamedTuple
 from uuid import UUID
-from zlib import crc32
 
 import numpy as np
+from pandas.util import hash_array
 
 from pipeline.applications.by_id.read.payloads.formats import (
     Decode,
@@ -24,7 +25,6 @@ from pipeline.applications.by_id.read.payloads.formats import (
 )
 from pipeline.applications.by_id.read.payloads.spellings import format_number, loosen_all
 from pipeline.wire.arrays import Array
-from pipeline.wire.content import DIGEST_BYTES
 from pipeline.wire.errors import WireError
 from pipeline.wire.record_arrays import RecordArrays, find_header
 
@@ -200,22 +200,28 @@ def _hash_parts(
         # Protobuf reads a text that was never set as an empty one.
         empty = (row for row, own in enumerate(zip(*parts)) if not any(own))
         reasons = dict.fromkeys(empty, f"{identity} is empty") | reasons
-    # BLAKE2 allows no length extension, so the key may be a prefix. As a parameter it costs each id a further block.
-    digests = []
-    copy = blake2b(hash_key, digest_size=DIGEST_BYTES).copy
-    for loose_id in loose_ids:
-        hasher = copy()
-        hasher.update(loose_id)
-        digests.append(hasher.digest())
-    hash_high, loose_low = np.frombuffer(b"".join(digests), "<i8").reshape(-1, 2).T
-    # A checksum is enough here, because it only has to tell the few spellings of one loose form apart.
-    hash_low = loose_low ^ np.fromiter(map(crc32, ids), np.int64, len(ids))
+    high_key, low_key = _derive_keys(hash_key)
+    hash_low = _hash_all(ids, low_key)
     hash_written = np.zeros_like(hash_low)
-    for row in set().union(*written):
-        characters = _BETWEEN_PARTS.join(_respell([part[row] for part in parts], written, row))
-        if characters != ids[row]:
-            hash_written[row] = loose_low[row] ^ crc32(characters)
+    respelled = {
+        row: _BETWEEN_PARTS.join(_respell([part[row] for part in parts], written, row))
+        for row in set().union(*written)
+    }
+    if respelled := {row: own for row, own in respelled.items() if own != ids[row]}:
+        hash_written[list(respelled)] = _hash_all(list(respelled.values()), low_key)
+    hash_high = _hash_all(loose_ids, high_key)
     return Values(np.column_stack([hash_high, hash_low, hash_written]), reasons)
+
+
+def _derive_keys(hash_key: bytes) -> tuple[str, str]:
+    """pandas takes a key as a text of 16 bytes."""
+    characters = b64encode(blake2b(hash_key, digest_size=24).digest()).decode()
+    return characters[:16], characters[16:]
+
+
+def _hash_all(ids: list[bytes], key: str) -> Array:
+    """This is SipHash, which is made for keyed hashes of short texts. pandas computes it without a loop in Python."""
+    return hash_array(np.array(ids, object), hash_key=key, categorize=False).view(np.int64)
 
 
 def spell_number(number: float | Decimal) -> str:

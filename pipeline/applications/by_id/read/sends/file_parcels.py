@@ -73,7 +73,6 @@ class SendsFile:
         self.columns: dict[str, str] = {}
         self.has_time_zone = True
         self.unfinished_line: int | None = None
-        self.row_count = 0
 
     def read_parcels(self, reader: int) -> Iterator[FileParcel]:
         """Raises `NotComparable`."""
@@ -85,7 +84,6 @@ class SendsFile:
                 self.columns = {name: columns[name] for name in piece.rows.column_names}
             self.has_time_zone &= piece.has_time_zone
             self.unfinished_line = piece.unfinished_line
-            self.row_count += len(rows)
             for batch in rows.to_batches(_ROWS_PER_PARCEL):
                 if len(batch):
                     yield FileParcel(reader, make_parcel(batch), len(batch))

@@ -51,7 +51,6 @@ class SourceFacts(NamedTuple):
         is_pinned: A second read gives the same rows.
         version: That of a Delta table, which was written at `written_ms`.
         unfinished_line: The row of a file that may be half written.
-        row_count: Known only for a file.
     """
 
     has_time_zone: bool
@@ -59,7 +58,6 @@ class SourceFacts(NamedTuple):
     version: int | None = None
     written_ms: int | None = None
     unfinished_line: int | None = None
-    row_count: int | None = None
 
 
 class OpenedSends(NamedTuple):
@@ -88,12 +86,7 @@ def open_sends(spark: SparkSession, entry: DeclaredApplication) -> OpenedSends:
 
 
 def describe_file(file: SendsFile, *, is_pinned: bool) -> SourceFacts:
-    return SourceFacts(
-        file.has_time_zone,
-        is_pinned,
-        unfinished_line=file.unfinished_line,
-        row_count=file.row_count,
-    )
+    return SourceFacts(file.has_time_zone, is_pinned, unfinished_line=file.unfinished_line)
 
 
 def _open_file(spark: SparkSession, file: SendsFile) -> OpenedSends:
