@@ -37,8 +37,7 @@ from pipeline.applications.by_id.account.results.rows import (
     describe_pipeline,
     list_rows,
 )
-from pipeline.applications.by_id.account.sends.check import SendResult
-from pipeline.applications.by_id.account.sends.producers import Producers, name_declaration
+from pipeline.applications.by_id.account.sends.producers import Producers, SendResults
 from pipeline.applications.by_id.account.tables.awaited_rows import find_unkept_rows
 from pipeline.applications.by_id.account.tables.missing_rows import explain_missing_rows
 from pipeline.applications.by_id.account.tables.older_rows import OlderRows, check_older_rows
@@ -143,7 +142,7 @@ class _Stage:
             note_obstacle=self._note_obstacle,
             map_declarations=self._map,
         )
-        self._sends: list[SendResult] = []
+        self._sends = SendResults()
         self._decoded: list[Decoded] = []
         self._ranges: list[DataFrame] = []
         self._with_merged_updates: set[PipelineJudgement] = set()
@@ -197,7 +196,10 @@ class _Stage:
                 requests = [self._make_requests(own, may_continue=True) for own in turns]
                 turns = list(map(list, requests))
                 parcels = self._decode(readers, requests)
-                self._add_sends(producers.compare(parcels))
+                with name_subject("comparing the sends"):
+                    self._sends = producers.compare(parcels)
+                self._ranges += self._sends.ranges
+                self._repeats += self._sends.repeats
             for pipelines in turns:
                 undecided = self._compare(pipelines, may_continue=True)
                 while undecided:
@@ -218,15 +220,6 @@ class _Stage:
             for number, reader in of_turns.items()
         ]
         return parcels
-
-    def _add_sends(self, results: list[SendResult]) -> None:
-        self._sends = results
-        entries = {entry.key: entry for entry in self._run.config.pipelines}
-        for own in results:
-            if own.ranges is not None:
-                self._ranges.append(own.ranges)
-                if own.row.repeated_count:
-                    self._repeats.append((entries[own.row.group_id, own.row.output], own.ranges))
 
     def _plan(self, entries: Sequence[DeclaredApplication]) -> list[PipelineWindows]:
         opened = list(filter(None, self._map(self._open, entries)))
@@ -406,16 +399,15 @@ class _Stage:
             faults = self._write_ranges()
         letters = [own.windows.dead_letters for own in self._judgements]
         self._write_united([own.rows for own in letters if own], DEAD_LETTER)
-        missing = [own.missing for own in self._sends if own.missing is not None]
-        self._write_united(missing, MISSING_SEND)
+        self._write_united(self._sends.missing, MISSING_SEND)
         rows = sorted(self._rows, key=attrgetter("group_id", "output"))
-        rows += [own.row for own in self._sends]
+        rows += self._sends.rows
         rows += chain(
             *self._map(partial(self._list_rows, faults, counter.result()), self._judgements)
         )
         self._run.write_rows(list(map(attrgetter(*DELIVERY.names), rows)), DELIVERY)
         states = self._map(lambda own: list(own.list_output_states()), self._judgements)
-        states += [own.outputs for own in self._sends]
+        states.append(self._sends.outputs)
         self._run.write_rows(list(chain(*states)), DELIVERY_OUTPUT)
         groups = sorted(self._run.config.declared_groups)
         asked = [row for group in groups for row in list_asked(self._logs, group)]
@@ -474,9 +466,9 @@ class _Stage:
 
     @contextmanager
     def _note_obstacle(self, entry: DeclaredApplication) -> Iterator[None]:
-        """One pipeline that cannot be compared does not stop the others."""
+        """One pipeline that cannot be compared does not stop the others. Its jobs have its place in the settings."""
         try:
-            with name_declaration(self._run.config, entry):
+            with name_subject(f"applications.{self._run.config.applications.index(entry)}"):
                 yield
         except (NotComparable, WrongTable) as error:
             self._add_obstacle(entry, error.obstacle, str(error))

@@ -36,7 +36,7 @@ class Service(Pipeline):
 
 
 def audit_services(spark, root, count):
-    """Retention has cut all topics, so each declaration has to date its cuts. Returns the number of Spark's jobs."""
+    """Returns the number of Spark's jobs. Retention has cut all topics, and each producer has a pending send."""
     broker = Broker(random.Random(0))
     services = [Service(Sender(broker, f"orders{number}")) for number in range(count)]
     for step in range(4):
@@ -44,14 +44,15 @@ def audit_services(spark, root, count):
             service.relay(f"{step}a", f"{step}b")
         broker.now_ms += 3 * MAX_DELAY_MS
     for service in services:
-        service.sender.delete_rows("0a", "0b")
+        service.sender.drop("pending")
         broker.log_starts |= dict.fromkeys([service.sender.partition, service.outputs[0]], 2)
     root.mkdir()
     scheduler = spark.sparkContext._jsc.sc().dagScheduler()
     first_job = scheduler.numTotalJobs()
     audit = Audit(spark, root, [*(own.sender for own in services), *services])
     assert audit.run.exit_code == 0, audit.run
-    assert {audit.count(own.sender.name)["arrived"] for own in services} == {6}
+    for service in services:
+        assert audit.count(service.sender.name) == {"arrived": 6, "pending": 1, "unchecked": 2}
     return scheduler.numTotalJobs() - first_job
 
 

@@ -40,6 +40,13 @@ _READING = (
     "watched_start bigint, watched_end bigint, rule int, rule_kind string, is_target boolean, "
     "is_selective boolean, least bigint, most bigint, deduplicates boolean, is_by_content boolean"
 )
+_RARELY_SHARED = 10
+"""An id still identifies an event if at most one input record in so many repeats one."""
+
+
+def are_ids_shared(shared_count: int, input_count: int) -> bool:
+    """Whether so many inputs repeat an id that it does not identify an event."""
+    return shared_count * _RARELY_SHARED > input_count
 
 
 def count_tasks(run: ActiveRun, readings: Sequence[Reading], table_row_count: int = 0) -> int:

@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
+from pyspark.sql import functions as F
 from pyspark.sql.pandas.types import from_arrow_schema
 
 from pipeline.storage.nodes import watch_task
@@ -70,20 +71,24 @@ def unpack_rows(parcels: DataFrame, schema: pa.Schema) -> DataFrame:
 
 
 def unpack_candidates(parcels: DataFrame, schema: pa.Schema, wanted: DataFrame) -> DataFrame:
-    """Gives Spark at least the rows that equal a wanted one in its columns. Null equals null."""
+    """Gives Spark at least the rows that equal a wanted one in its `reader` and its other columns. Null equals null."""
     values = wanted.distinct().limit(_MAX_WANTED_ROWS).toArrow()
     if len(values) == _MAX_WANTED_ROWS:
-        return unpack_rows(parcels, schema)
-    return parcels.mapInArrow(partial(_unpack_candidates, values), from_arrow_schema(schema))
+        values = wanted.select("reader").distinct().toArrow()
+    own_parcels = parcels.where(F.col("reader").isin(pc.unique(values["reader"]).to_pylist()))
+    ddl = from_arrow_schema(schema).add("reader", "int")
+    return own_parcels.mapInArrow(partial(_unpack_candidates, values), ddl)
 
 
 def _unpack_candidates(values: pa.Table, batches: Batches) -> Batches:
-    unpacked = unpack_parcels(batches)
-    while taken := take_batches(unpacked, PACKED_EVENTS):
-        rows = pa.Table.from_batches(taken)
-        for name in values.column_names:
-            rows = rows.filter(pc.is_in(rows[name], values[name].combine_chunks()))
-        yield from rows.combine_chunks().to_batches()
+    for reader, unpacked in unpack_by_reader(batches):
+        own = values.filter(pc.field("reader") == reader).drop_columns("reader")
+        while taken := take_batches(unpacked, PACKED_EVENTS):
+            rows = pa.Table.from_batches(taken)
+            for name in own.column_names:
+                rows = rows.filter(pc.is_in(rows[name], own[name].combine_chunks()))
+            for batch in rows.combine_chunks().to_batches():
+                yield add_reader(batch, reader)
 
 
 def unpack_parcels(batches: Batches) -> Batches:

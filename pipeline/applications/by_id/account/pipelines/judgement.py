@@ -22,6 +22,7 @@ from pipeline.applications.by_id.fates import (
 )
 from pipeline.applications.by_id.match.comparison import NOT_READ
 from pipeline.applications.by_id.match.due.due_offsets import PipelineWindows
+from pipeline.applications.by_id.match.matching import are_ids_shared
 from pipeline.applications.by_id.obstacles import NotComparable
 from pipeline.applications.by_id.read.earlier import OutputState
 from pipeline.applications.by_id.read.tables.table_history import has_gone_back, read_history
@@ -35,8 +36,6 @@ from schemas.delivery import DeliveryObstacle, MissingCause
 from schemas.gold import Effect
 
 _ALL = range(2**62)
-_RARELY_SHARED = 10
-"""An id still identifies an event if at most one input record in so many repeats one."""
 LACKS_OUTPUT: tuple[Fate, ...] = RecordFault.LOST, InputFate.MAYBE_REMOVED, InputFate.BEFORE_START
 _NOT_ARRIVED = *LACKS_OUTPUT, InputFate.AMBIGUOUS, InputFate.DROPPED
 _KEEP_OUTPUT = (
@@ -51,11 +50,6 @@ _SHARED_IDS = (
     "several input records have the same id, so a difference at the edge of the copy proves nothing. "
     "Set by to a unique event id"
 )
-
-
-def are_ids_shared(shared_count: int, input_count: int) -> bool:
-    """Whether so many inputs repeat an id that it does not identify an event."""
-    return shared_count * _RARELY_SHARED > input_count
 
 
 class PipelineJudgement:

@@ -61,7 +61,11 @@ def hand_on_repeats(
     reader: PipelineWindows, faults: Iterable[tuple[DeclaredApplication, DataFrame]]
 ) -> None:
     """Takes the applications that have repeated records, each with rows of `silver.delivery_range`."""
-    parts = [rows for writer, rows in faults if _reads_from(reader, writer)]
+    parts = [
+        rows.where((F.col("group_id") == writer.name) & (F.col("output") == writer.output_name))
+        for writer, rows in faults
+        if _reads_from(reader, writer)
+    ]
     if not parts:
         return
     is_in_input = F.col("topic").isin(sorted({log.topic for log in reader.inputs}))

@@ -1,58 +1,31 @@
-"""Judges the sends of one declared producer, and returns its rows of the tables of `delivery`.
-
-    ../../read/sends                                reads the sends, and hashes their ids
-    ../../match/sends                               joins them with the records of the topics
-    producers.py                                    runs these two steps for all producers together
-    moments.py, judgement.py, missing_sends.py      lost and stalled sends
-    excused_sends.py                                those that retention or the cleaner may have removed
-    stopped_source.py                               a source that has stopped
-    surplus.py                                      repeated sends, and failed ones that are readable
-    changed_sends.py                                records that differ from their rows in a field of `same`
-    nights.py, awaited_sends.py                     what earlier runs have decided, and left open
-    settled_sends.py                                what an incremental audit need not read again
-
-Tests: `tests/applications/by_id/sends`.
-"""
+"""Makes the row of one producer in `silver.delivery`: its counts, what it has decided, and its doubts."""
 
 from collections import Counter
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from pipeline.applications.by_id.account import ranges
 from pipeline.applications.by_id.account.accounting import doubt_undecided
 from pipeline.applications.by_id.account.field_proofs import judge_fields
-from pipeline.applications.by_id.account.pipelines.aborted_outputs import MAX_TRANSACTIONS
-from pipeline.applications.by_id.account.pipelines.judgement import are_ids_shared
 from pipeline.applications.by_id.account.results.rows import describe_pipeline
-from pipeline.applications.by_id.account.sends import (
-    changed_sends,
-    missing_sends,
-    nights,
-    settled_sends,
-    surplus,
-)
-from pipeline.applications.by_id.account.sends.awaited_sends import follow_awaited
-from pipeline.applications.by_id.account.sends.excused_sends import excuse_removed
-from pipeline.applications.by_id.account.sends.judgement import judge_missing
-from pipeline.applications.by_id.account.sends.moments import SendMoments, find_moments
+from pipeline.applications.by_id.account.sends import nights, settled_sends
+from pipeline.applications.by_id.account.sends.cases import Case
+from pipeline.applications.by_id.account.sends.changed_sends import ChangedField, FieldCounts
+from pipeline.applications.by_id.account.sends.follow_missing import MissingSummary
+from pipeline.applications.by_id.account.sends.moments import SendMoments
 from pipeline.applications.by_id.account.sends.states import DOUBTS, SendState
 from pipeline.applications.by_id.account.sends.stopped_source import check_source
-from pipeline.applications.by_id.fates import FieldFate
-from pipeline.applications.by_id.match.sends.matching import SendMatch
-from pipeline.applications.by_id.read.earlier import EarlierRun, OutputState
+from pipeline.applications.by_id.fates import FieldFate, RecordFault
+from pipeline.applications.by_id.match.sends.joined_rows import JoinedRows, select_readers
+from pipeline.applications.by_id.match.sends.matching import ID, SendMatch
+from pipeline.applications.by_id.read.earlier import OutputState
 from pipeline.applications.by_id.read.topics.logs import PipelineLogs
-from pipeline.model.delivery import AbortedOutput, Delivery
+from pipeline.model.delivery import Delivery
 from pipeline.model.text import format_count, plural
 from pipeline.replay.log_coverage import ALWAYS, NEVER
-from pipeline.silver.run import ActiveRun
-from pipeline.spark.unions import unite
-from pipeline.storage.tables.kept_rows import keep_rows
-from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, InputCount, OutputCount
+from schemas.delivery import DeliveryObstacle, InputCount, OutputCount
 from schemas.gold import Effect
-from schemas.sends import MISSING_SEND, SendCause
 
 _EXCUSED = (SendState.MAYBE_REMOVED, SendState.BEFORE_TOPIC)
 _SETTLED = (
@@ -67,88 +40,82 @@ _SETTLED = (
 
 
 class SendResult(NamedTuple):
-    """The rows of one producer. `ranges` has `ranges.COLUMNS`, and `missing` those of `silver.missing_send`.
-
-    The next night need not read the records of the sends of `settled_times`.
-    """
+    """The rows of one producer. The next night need not read the records of the sends of `settled_times`."""
 
     row: Delivery
     outputs: list[OutputState]
-    ranges: DataFrame | None
-    missing: DataFrame | None
-    settled_times: range = range(0)
-
-
-class _StateTotal(NamedTuple):
-    send_count: int
-    first_ms: int | None
-    last_ms: int | None
-    aborted_count: int
-    unread_count: int
+    settled_times: range
 
 
 class SendCheck:
-    """Judges the join of one producer."""
+    """Takes the results of the steps that all producers share. Call `judge_fields`, and then `conclude`."""
 
-    def __init__(
-        self, run: ActiveRun, logs: PipelineLogs, earlier: EarlierRun, match: SendMatch
-    ) -> None:
-        self.entry = match.entry
-        self._run = run
+    def __init__(self, logs: PipelineLogs, case: Case, missing: MissingSummary) -> None:
+        self.reader, self._match, self._earlier, self._moments = case
+        self.entry = case.match.entry
         self._logs = logs
-        self._match = match
-        self._earlier = earlier
-        self._earlier_row = next(iter(earlier.all_inputs.values()), None)
-        self._states: dict[SendState, _StateTotal] = {}
-        self._excused_count = 0
+        self._earlier_row = case.earlier_row
+        self._states = missing.states
+        self._excused_count = missing.counts.excused_count
         self._ambiguous_count = 0
         self._field_doubt: tuple[DeliveryObstacle, str] | None = None
+        self._row = self._add_counts(self._match, self._describe_missing(missing))
 
-    def compare(self) -> SendResult | None:
-        """Returns None if only the new records were read, and these show something that older ones may explain."""
-        match = self._match
-        is_partial = bool(match.records.settled_times)
-        if is_partial and settled_sends.is_unusual(match):
-            return None
-        result = self._judge(match)
-        can_settle = settled_sends.can_settle(self.entry, self._logs, match.records.logs)
-        if not (can_settle and self._is_in_order(match, result.row)):
-            return None if is_partial else result
-        return result._replace(settled_times=settled_sends.choose_settled_times(match, result.row))
-
-    def _is_in_order(self, match: SendMatch, row: Delivery) -> bool:
-        """Whether each missing send is pending or excused. Earlier repeats do not count, because they stay stored."""
-        if row.obstacle or row.has_losses or row.waiting_since_ms or row.after_source_count:
-            return False
-        settled_times = match.records.settled_times
-        first_new_ms = settled_times.start if settled_times else ALWAYS
-        return all(
-            state is SendState.PENDING
-            or (state in (*_EXCUSED, SendState.CONFIRMED) and (own.last_ms or 0) < first_new_ms)
-            for state, own in self._states.items()
-        )
-
-    def _judge(self, match: SendMatch) -> SendResult:
-        moments = find_moments(match, self._logs, self._earlier)
+    def _describe_missing(self, missing: MissingSummary) -> Delivery:
+        counts = missing.counts
         row = describe_pipeline(self._logs, self.entry)._replace(
-            table_version=match.source.version,
-            has_shared_ids=_has_shared_ids(match),
+            table_version=self._match.source.version,
+            has_shared_ids=self._match.has_shared_ids,
             follows_replaced_run=self._earlier.is_replaced,
-            misdated_until_ms=moments.misdated_until_ms,
-            lost_count=0,
-            candidate_count=0,
-            awaited_count=0,
+            misdated_until_ms=self._moments.misdated_until_ms,
+            lost_count=counts.lost_count,
+            candidate_count=counts.candidate_count,
+            awaited_count=counts.awaited_count,
         )
-        missing = None
-        earlier = self._earlier_row
-        has_earlier_rows = self._earlier.may_have_losses or (earlier and earlier.has_awaited)
-        if match.count("missing") or match.may_lack_copies or has_earlier_rows:
-            row, missing = self._follow_missing(match, row, moments)
-        row = self._add_counts(match, row)
-        row, changed = self._find_changed(match, row) if self.entry.same else (row, [])
-        row, surplus_ranges = self._find_surplus(match, row, changed)
-        row = row._replace(**check_source(match, self._logs, earlier)._asdict())
-        if doubt := next(self._list_doubts(match, row, moments), None):
+        if counts.waiting_since_ms:
+            row = row._replace(waiting_since_ms=counts.waiting_since_ms, is_wait_proven=True)
+        if counts.lost_count:
+            row = row._replace(aborted_outputs=missing.aborted_outputs or None)
+        return row
+
+    def judge_fields(self, counts: FieldCounts) -> list[ChangedField]:
+        """Returns the fields of `same` whose differences are proven."""
+        if not self.entry.same:
+            return []
+        row = self._row
+        proofs = judge_fields(
+            self.entry,
+            counts,
+            self._earlier.all_inputs.values(),
+            has_arrivals=bool(row.arrived_count),
+            has_shared_ids=bool(row.has_shared_ids),
+        )
+        self._field_doubt = proofs.doubt
+        self._ambiguous_count = max(
+            (count for (state, _), count in counts.items() if state == FieldFate.AMBIGUOUS),
+            default=0,
+        )
+        self._row = row._replace(
+            changed_count=0,
+            confirmed_fields=proofs.confirmed,
+            unchecked_count=(row.unchecked_count or 0) + self._ambiguous_count,
+        )
+        return [
+            ChangedField(self.reader, number, name)
+            for number, name in enumerate(self.entry.field_names)
+            if number in proofs.proven and (RecordFault.CHANGED, number) in counts
+        ]
+
+    def conclude(self, joined: JoinedRows, surplus: Counter[str]) -> SendResult | None:
+        """Returns None if only the new records were read, and these show something that older ones may explain."""
+        match, moments = self._match, self._moments
+        row = self._row._replace(
+            repeated_count=surplus[Effect.REPEATED],
+            aborted_count=surplus[Effect.ABORTED],
+            changed_count=surplus[Effect.CHANGED] or self._row.changed_count,
+            **check_source(match, self._logs, self._earlier_row)._asdict(),
+        )
+        if doubt := next(self._list_doubts(joined, row), None):
             row = row._replace(obstacle=doubt[0], obstacle_text=doubt[1])
         decided = range(0)
         if not doubt:
@@ -161,7 +128,22 @@ class SendCheck:
         if decided:
             row = row._replace(decided_start_ms=decided.start, decided_end_ms=decided.stop)
         outputs = list(self._describe_outputs(match, is_complete=not doubt))
-        return SendResult(row, outputs, surplus_ranges, missing)
+        can_settle = settled_sends.can_settle(self.entry, self._logs, match.records.logs)
+        if can_settle and self._is_in_order(row):
+            return SendResult(row, outputs, settled_sends.choose_settled_times(match, row))
+        return None if match.settled_times else SendResult(row, outputs, range(0))
+
+    def _is_in_order(self, row: Delivery) -> bool:
+        """Whether each missing send is pending or excused. Earlier repeats do not count, because they stay stored."""
+        if row.obstacle or row.has_losses or row.waiting_since_ms or row.after_source_count:
+            return False
+        settled_times = self._match.settled_times
+        first_settled_ms = settled_times.start if settled_times else ALWAYS
+        return all(
+            state is SendState.PENDING
+            or (state in (*_EXCUSED, SendState.CONFIRMED) and (own.last_ms or 0) < first_settled_ms)
+            for state, own in self._states.items()
+        )
 
     def _count(self, *states: SendState) -> int:
         return sum(self._states[state].send_count for state in states if state in self._states)
@@ -194,7 +176,7 @@ class SendCheck:
             # The next run cannot tell by the time of a send whether this one has seen it.
             return None
         partly_read = (log for log in match.records.logs if not self._logs.is_whole(log))
-        unread_count = self._earlier.undecided_output_count if match.records.settled_times else 0
+        unread_count = self._earlier.undecided_output_count if match.settled_times else 0
         if unread_count is None:
             return None
         return (
@@ -205,132 +187,6 @@ class SendCheck:
             + sum(log.end - log.stable_end for log in match.records.logs)
             + sum(own.offset_count for own in moments.removed if own.until_ms > moments.due_ms)
         )
-
-    def _follow_missing(
-        self, match: SendMatch, row: Delivery, moments: SendMoments
-    ) -> tuple[Delivery, DataFrame | None]:
-        """Adds the losses of earlier runs. Returns the row with the losses, and the rows of `silver.missing_send`."""
-        earlier = self._earlier_row
-        stored = self._earlier.read(self._run, self.entry, MISSING_SEND)
-        undecided = stored.where(f"NOT {nights.IS_PROVEN}").select("sent_ms")
-        judged = judge_missing(match, moments, self._logs, self._earlier, undecided)
-        judged = judged.withColumn("is_unread", F.lit(False))
-        carried_parts = []
-        if self._earlier.may_have_losses:
-            losses = keep_rows(nights.carry_losses(match, stored))
-            judged = nights.keep_lost(judged, losses)
-            carried_parts.append(losses)
-        if earlier and earlier.has_awaited:
-            unkept = follow_awaited(match, stored, moments, self._logs, self._earlier)
-            carried_parts += [] if unkept is None else [unkept]
-        carried = unite(carried_parts) if carried_parts else None
-        judged = keep_rows(judged.withColumn("excused_count", F.expr("0L")))
-        if moments.clear_ms != NEVER:
-            judged = keep_rows(excuse_removed(judged, moments, self.entry.output_topics))
-        totals = judged.groupBy("state").agg(
-            F.count("*"),
-            F.min("locator.sent_ms"),
-            F.max("locator.sent_ms"),
-            F.count_if(F.col("cause") == SendCause.ABORTED.value),
-            F.count_if("is_unread"),
-        )
-        self._states = {SendState(state): _StateTotal(*rest) for state, *rest in totals.collect()}
-        if carried is None and self._states.keys().isdisjoint(missing_sends.LISTED_STATES):
-            return row, None
-        copies = missing_sends.find_aborted_copies(match, judged)
-        missing = keep_rows(missing_sends.tabulate_missing(match, judged, copies, carried))
-        counts = missing_sends.count_missing(missing)
-        self._excused_count = counts.excused_count
-        row = row._replace(
-            lost_count=counts.lost_count,
-            candidate_count=counts.candidate_count,
-            awaited_count=counts.awaited_count,
-        )
-        if counts.waiting_since_ms:
-            row = row._replace(waiting_since_ms=counts.waiting_since_ms, is_wait_proven=True)
-        if counts.lost_count:
-            row = row._replace(aborted_outputs=self._list_aborts(match, copies) or None)
-        return row, missing
-
-    def _list_aborts(self, match: SendMatch, copies: DataFrame) -> list[AbortedOutput]:
-        """Keeps those of the earlier run, because retention or the cleaner may have removed them since."""
-        lost = self._states.get(SendState.LOST)
-        found = []
-        if lost and lost.aborted_count:
-            found = missing_sends.list_aborted_outputs(self._run, match, copies)
-        earlier = self._earlier_row.aborted_outputs if self._earlier_row else None
-        markers = {(row.topic, row.partition, row.marker_offset) for row in found}
-        found += [
-            row
-            for row in earlier or ()
-            if (row.topic, row.partition, row.marker_offset) not in markers
-        ]
-        return found[:MAX_TRANSACTIONS]
-
-    def _find_changed(self, match: SendMatch, row: Delivery) -> tuple[Delivery, list[DataFrame]]:
-        states = changed_sends.compare_fields(match)
-        proofs = judge_fields(
-            self.entry,
-            states.counts,
-            self._earlier.all_inputs.values(),
-            has_arrivals=bool(row.arrived_count),
-            has_shared_ids=bool(row.has_shared_ids),
-        )
-        self._field_doubt = proofs.doubt
-        self._ambiguous_count = max(
-            (count for (state, _), count in states.counts.items() if state == FieldFate.AMBIGUOUS),
-            default=0,
-        )
-        row = row._replace(
-            changed_count=0,
-            confirmed_fields=proofs.confirmed,
-            unchecked_count=(row.unchecked_count or 0) + self._ambiguous_count,
-        )
-        return row, changed_sends.select_changed(match, states, proofs.proven)
-
-    def _find_surplus(
-        self, match: SendMatch, row: Delivery, changed: list[DataFrame]
-    ) -> tuple[Delivery, DataFrame | None]:
-        """Nothing takes a record out of a topic again, so earlier ranges stay even if the source lacks their rows."""
-        parts = list(changed)
-        further_copies = 0
-        if match.count("repeated") and not row.has_shared_ids:
-            repeats, further_copies = surplus.find_repeats(match)
-            parts.append(repeats)
-        if match.count("failed_but_readable"):
-            parts.append(surplus.select_failed(match))
-        earlier = self._earlier_row
-        if earlier and (earlier.repeated_count or earlier.aborted_count or earlier.changed_count):
-            allowed = [Effect.REPEATED] if self.entry.delivery == "at_least_once" else []
-            carried = [
-                ranges.CarriedPart(
-                    *self.entry.key,
-                    *log.key,
-                    effect.value,
-                    log_start=log.start if effect in allowed else 0,
-                    stop=ALWAYS,
-                    field_names=self.entry.field_names,
-                )
-                for log in match.records.logs
-                if log.key in self._earlier.outputs
-                for effect in (Effect.REPEATED, Effect.ABORTED, Effect.CHANGED)
-            ]
-            stored = self._earlier.read(self._run, self.entry, DELIVERY_RANGE)
-            parts.append(ranges.select_carried(stored, carried))
-        if not parts:
-            return row._replace(repeated_count=0, aborted_count=0), None
-        merged = keep_rows(ranges.merge_ranges(unite(parts)))
-        counts: Counter[str] = Counter()
-        for key, count in ranges.count_faults(merged).items():
-            counts[key.effect] += count
-        # A send with three records counts once. Each copy of a send that has left the source counts as one.
-        row = row._replace(
-            repeated_count=counts[Effect.REPEATED] - further_copies,
-            aborted_count=counts[Effect.ABORTED],
-        )
-        if counts[Effect.CHANGED]:
-            row = row._replace(changed_count=sum(ranges.count_changed(merged).values()))
-        return row, merged.select(ranges.COLUMNS)
 
     def _add_counts(self, match: SendMatch, row: Delivery) -> Delivery:
         rows = match.totals.rows
@@ -376,8 +232,9 @@ class SendCheck:
         )
 
     def _list_doubts(
-        self, match: SendMatch, row: Delivery, moments: SendMoments
+        self, joined: JoinedRows, row: Delivery
     ) -> Iterator[tuple[DeliveryObstacle, str]]:
+        match, moments = self._match, self._moments
         output = self.entry.output_name
         wrong_times = ""
         undated = self._states.get(SendState.UNDATED)
@@ -392,7 +249,8 @@ class SendCheck:
                 sends = f"{format_count(count, 'send')} {plural(count, 'was', 'were')}"
                 yield obstacle, f"{sends} not found in {output}, but {reason}"
         is_new = not nights.has_ever_matched(self._earlier)
-        yield from _list_source_doubts(match, is_new=is_new)
+        may_be_cut = _may_end_in_cut_id(joined, self.reader, match)
+        yield from _list_source_doubts(match, is_new=is_new, may_be_cut=may_be_cut)
         if self._field_doubt:
             yield self._field_doubt
         # The finding about a source that has stopped says the same, and can be accepted.
@@ -434,7 +292,7 @@ class SendCheck:
 
 
 def _list_source_doubts(
-    match: SendMatch, *, is_new: bool
+    match: SendMatch, *, is_new: bool, may_be_cut: bool
 ) -> Iterator[tuple[DeliveryObstacle, str]]:
     """Yields what is wrong with the rows of the source. With `is_new`, no earlier run has found one of its sends."""
     assert match.entry.sent
@@ -447,7 +305,7 @@ def _list_source_doubts(
             f"most sends that have arrived are not at the offsets that {source} gives. Correct these columns, or "
             "leave out partition and offset",
         )
-    if match.may_end_in_cut_id():
+    if may_be_cut:
         yield (
             DeliveryObstacle.NOT_DECODED,
             f"the last row of {source} has no line end, and has the id of another row, so it may be half written. "
@@ -479,7 +337,7 @@ def _list_source_doubts(
     if rows.all == rows.of_other_topics > 0:
         text = f"{source} has no row of {output}: its column for the topic names only other topics"
         yield DeliveryObstacle.NO_MATCH, text
-    if _has_shared_ids(match):
+    if match.has_shared_ids:
         yield (
             DeliveryObstacle.AMBIGUOUS,
             "many ids have several acknowledged rows, so a repeat proves nothing, and a loss can stay hidden. "
@@ -487,9 +345,11 @@ def _list_source_doubts(
         )
 
 
-def _has_shared_ids(match: SendMatch) -> bool:
-    """With `deduplicates`, the source may have several rows for one event."""
-    is_shared = are_ids_shared(
-        match.count("shared"), match.count("arrived") + match.count("missing")
-    )
-    return is_shared and not match.entry.deduplicates
+def _may_end_in_cut_id(joined: JoinedRows, reader: int, match: SendMatch) -> bool:
+    """Whether the unfinished last row of a file has the id of another, as if 120 had been cut to 12."""
+    line = match.source.unfinished_line
+    if line is None or not (match.count("lacking_copies") or match.count("shared")):
+        return False
+    sends = select_readers(joined.sends, [reader])
+    lines = sends.groupBy(ID).agg(F.min("line").alias("first"), F.max("line").alias("last"))
+    return not lines.where(f"first < {line:d} AND last = {line:d}").isEmpty()

@@ -10,10 +10,14 @@ from pipeline.applications.by_id.account.pipelines.aborted_outputs import (
     describe_aborts,
     join_ranges,
 )
-from pipeline.applications.by_id.account.sends.nights import IS_PROVEN, count_at
+from pipeline.applications.by_id.account.sends.cases import Case
+from pipeline.applications.by_id.account.sends.nights import IS_PROVEN, OWN_LOCATOR, count_at
 from pipeline.applications.by_id.account.sends.states import SendState
-from pipeline.applications.by_id.match.sends.matching import ID, SendMatch
+from pipeline.applications.by_id.match.sends.joined_rows import JoinedRows, select_readers
+from pipeline.applications.by_id.match.sends.matching import OWN_ID
+from pipeline.applications.by_id.read.topics.log_shares import read_transactions
 from pipeline.model.delivery import AbortedOutput
+from pipeline.model.query import Span
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.tables.kept_rows import keep_rows
 from pipeline.wire.batch import CONTROL_ABORT
@@ -27,36 +31,36 @@ LISTED_STATES = (
     *_MAY_STILL_ARRIVE,
 )
 _IS_LOST = f"state = '{SendState.LOST}'"
-_KEY = ["locator", "is_lost"]
+_KEY = [*OWN_LOCATOR, "is_lost"]
 
 
 class MissingCounts(NamedTuple):
     """`excused_count` is the number of candidates for a loss that may have arrived."""
 
-    lost_count: int
-    candidate_count: int
-    excused_count: int
-    awaited_count: int
-    waiting_since_ms: int | None
+    lost_count: int = 0
+    candidate_count: int = 0
+    excused_count: int = 0
+    awaited_count: int = 0
+    waiting_since_ms: int | None = None
 
 
-def find_aborted_copies(match: SendMatch, missing: DataFrame) -> DataFrame:
+def find_aborted_copies(joined: JoinedRows, missing: DataFrame) -> DataFrame:
     """Returns for each lost send that has aborted records the last one, as the struct `aborted`."""
-    lost = missing.where(f"{_IS_LOST} AND cause = '{SendCause.ABORTED}'").select(ID)
+    lost = missing.where(f"{_IS_LOST} AND cause = '{SendCause.ABORTED}'").select(OWN_ID)
     return (
-        match.records.rows.where("is_aborted")
-        .join(lost, ID, "left_semi")
-        .join(match.log_names, "log")
-        .groupBy(ID)
+        joined.records.where("is_aborted")
+        .join(lost, OWN_ID, "left_semi")
+        .join(joined.log_names, ["reader", "log"])
+        .groupBy(OWN_ID)
         .agg(F.expr("max(struct(topic, partition, offset, replica_id, producer_id)) AS aborted"))
     )
 
 
-def list_aborted_outputs(
-    run: ActiveRun, match: SendMatch, copies: DataFrame
-) -> list[AbortedOutput]:
+def list_aborted_outputs(run: ActiveRun, case: Case, copies: DataFrame) -> list[AbortedOutput]:
     """Takes the rows of `find_aborted_copies`. A send has no input offsets, so those of the result are its own."""
-    aborted = match.records.transactions.where(F.col("marker_type") == CONTROL_ABORT)
+    copies = select_readers(copies, [case.reader])
+    transactions = read_transactions(run, case.match.records.read.readings, Span.HISTORY)
+    aborted = transactions.where(F.col("marker_type") == CONTROL_ABORT)
     marker = ["replica_id", "marker_offset"]
     spans = aborted.select(*marker, "producer_id", "first_offset", "last_offset")
     matches = (
@@ -75,27 +79,26 @@ def list_aborted_outputs(
 
 
 def tabulate_missing(
-    match: SendMatch, missing: DataFrame, copies: DataFrame, carried: DataFrame | None
+    joined: JoinedRows, missing: DataFrame, copies: DataFrame, carried: DataFrame | None
 ) -> DataFrame:
     """Takes the rows of `excuse_removed`, `find_aborted_copies` and `carry_losses`."""
-    rows = _group_by_locator(missing.join(copies, ID, "left"))
+    rows = _group_by_locator(missing.join(copies, OWN_ID, "left"))
     rows = rows.selectExpr(
         "*", "found_count AS send_count", "string(NULL) AS origin", "0L AS other_count"
     )
     if carried is not None:
         rows = _add_carried(rows, carried.withColumn("is_lost", F.expr(IS_PROVEN)))
     rows = keep_rows(rows)
-    rows = rows.join(count_at(match, rows), "locator", "left")
+    rows = rows.join(count_at(joined, rows), OWN_LOCATOR, "left").join(joined.names, "reader")
     # The losses that a run finds anew are a new finding, so that a suppression of earlier ones does not cover them.
-    of_finding = Window.partitionBy("cause", "origin", "locator.topic")
+    of_finding = Window.partitionBy("reader", "cause", "origin", "locator.topic")
     first = F.min("locator").over(of_finding)
     new_origin = F.when(
         F.col("is_lost"),
         F.concat_ws("@", *(first[name] for name in ("sent_ms", "partition", "offset"))),
     )
     return rows.select(
-        F.lit(match.entry.name).alias("group_id"),
-        F.lit(match.entry.output_name).alias("output"),
+        *("reader", "group_id", "output"),
         "locator.*",
         "cause",
         F.coalesce("origin", new_origin, F.lit("")).alias("origin"),
@@ -106,14 +109,14 @@ def tabulate_missing(
         "last_line",
         "aborted_records",
         "excused_count",
-    ).select(*MISSING_SEND.names)
+    ).select("reader", *MISSING_SEND.names)
 
 
-def count_missing(missing: DataFrame) -> MissingCounts:
-    """Takes the rows of `tabulate_missing`."""
+def count_missing(missing: DataFrame) -> dict[int, MissingCounts]:
+    """Takes the rows of `tabulate_missing`, and counts those of each `reader`."""
     findings = (
         missing.where("send_count > 0")
-        .groupBy("cause", "origin", "topic")
+        .groupBy("reader", "cause", "origin", "topic")
         .agg(
             F.sum("send_count").alias("send_count"),
             F.max("excused_count").alias("excused_count"),
@@ -121,14 +124,15 @@ def count_missing(missing: DataFrame) -> MissingCounts:
         )
     )
     is_waiting = f"cause = '{SendCause.WAITING}'"
-    (counts,) = findings.selectExpr(
+    figures = (
         f"coalesce(sum(if({IS_PROVEN}, greatest(send_count - excused_count, 0), 0)), 0)",
         "coalesce(sum(if(excused_count > 0, send_count, 0)), 0)",
         "coalesce(sum(least(excused_count, send_count)), 0)",
         f"coalesce(sum(if({is_waiting} OR cause = '{SendCause.PENDING}', send_count, 0)), 0)",
         f"min(if({is_waiting}, first_ms, NULL))",
-    ).collect()
-    return MissingCounts(*counts)
+    )
+    totals = findings.groupBy("reader").agg(*map(F.expr, figures))
+    return {reader: MissingCounts(*counts) for reader, *counts in totals.collect()}
 
 
 def _group_by_locator(missing: DataFrame) -> DataFrame:

@@ -11,11 +11,13 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.applications.by_id.account.sends.states import SendState
-from pipeline.applications.by_id.match.sends.matching import ID, IS_ACKNOWLEDGED, SendMatch
+from pipeline.applications.by_id.match.sends.joined_rows import JoinedRows
+from pipeline.applications.by_id.match.sends.matching import IS_ACKNOWLEDGED, OWN_ID
 from pipeline.applications.by_id.read.earlier import EarlierRun
 from pipeline.applications.by_id.read.sends.sources import LOCATOR
 from schemas.sends import SendCause
 
+OWN_LOCATOR = ["reader", "locator"]
 IS_PROVEN = f"cause IN {tuple(cause.value for cause in SendCause if cause.is_proven_loss)}"
 _IS_RECOGNISABLE = "(locator.sent_ms IS NOT NULL OR locator.offset IS NOT NULL)"
 _HAS_TAKEN_PLACE = "locator.sent_ms IS NULL AND copy_offset = locator.offset"
@@ -52,18 +54,18 @@ def extend_decided(earlier: range, present: range) -> range:
     return present
 
 
-def count_at(match: SendMatch, locators: DataFrame) -> DataFrame:
+def count_at(joined: JoinedRows, locators: DataFrame) -> DataFrame:
     """Returns for each of some locators how many acknowledged sends have it, and how many of these have arrived."""
     return (
-        match.read_candidates(locators.select("locator.sent_ms", "locator.offset"))
+        joined.read_sends(locators.select("reader", "locator.sent_ms", "locator.offset"))
         .where(IS_ACKNOWLEDGED)
-        .selectExpr(*ID, f"{LOCATOR} AS locator")
-        .join(locators.select("locator"), "locator", "left_semi")
+        .selectExpr(*OWN_ID, f"{LOCATOR} AS locator")
+        .join(locators.select(OWN_LOCATOR), OWN_LOCATOR, "left_semi")
         .distinct()
-        .join(match.ids.hint("merge"), ID, "left")
-        .selectExpr("locator", *_WITH_SIFTED_OUT)
+        .join(joined.ids.hint("merge"), OWN_ID, "left")
+        .selectExpr(*OWN_LOCATOR, *_WITH_SIFTED_OUT)
         .where(f"({_HAS_TAKEN_PLACE}) IS NOT TRUE")
-        .groupBy("locator")
+        .groupBy(OWN_LOCATOR)
         .agg(
             F.count("*").alias("present_count"),
             F.count_if(F.expr(_IS_REPAIR)).alias("arrived_count"),
@@ -71,16 +73,16 @@ def count_at(match: SendMatch, locators: DataFrame) -> DataFrame:
     )
 
 
-def carry_losses(match: SendMatch, stored: DataFrame) -> DataFrame:
+def carry_losses(joined: JoinedRows, stored: DataFrame) -> DataFrame:
     """Takes an earlier run's rows of `silver.missing_send`. Returns its losses, with the number that is left."""
     losses = stored.where(f"{IS_PROVEN} AND send_count > 0")
     losses = losses.withColumn("locator", F.expr(LOCATOR))
     repaired = "greatest(coalesce(arrived_count, 0) - other_count, 0)"
-    left = losses.join(count_at(match, losses), "locator", "left").withColumn(
+    left = losses.join(count_at(joined, losses), OWN_LOCATOR, "left").withColumn(
         "send_count", F.expr(f"greatest(send_count - {repaired}, 0)")
     )
     return left.selectExpr(
-        "locator",
+        *OWN_LOCATOR,
         "cause",
         "origin",
         "send_count",
@@ -95,10 +97,10 @@ def keep_lost(missing: DataFrame, carried: DataFrame) -> DataFrame:
 
     With `is_unread`, this run has not seen that itself, because the copy lacks a part of the log.
     """
-    counts = carried.where(_IS_RECOGNISABLE).select("locator", "send_count")
-    is_same_send = "count(*) OVER (PARTITION BY locator) <= send_count"
+    counts = carried.where(_IS_RECOGNISABLE).select(*OWN_LOCATOR, "send_count")
+    is_same_send = "count(*) OVER (PARTITION BY reader, locator) <= send_count"
     return (
-        missing.join(counts, "locator", "left")
+        missing.join(counts, OWN_LOCATOR, "left")
         .withColumn("was_lost", F.expr(f"({is_same_send}) IS TRUE"))
         .withColumn("is_unread", F.expr(f"was_lost AND state = '{SendState.NOT_WHOLE}'"))
         .withColumn("state", F.expr(f"if(was_lost, '{SendState.LOST}', state)"))

@@ -1,17 +1,23 @@
 """Takes all declared producers through the steps of their comparison. Each step is one plan for all of them."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, Protocol
 
 from pyspark.sql import DataFrame
 
 from pipeline.applications.by_id.account.sends import settled_sends
+from pipeline.applications.by_id.account.sends.cases import Case
+from pipeline.applications.by_id.account.sends.changed_sends import compare_fields, select_changed
 from pipeline.applications.by_id.account.sends.check import SendCheck, SendResult
+from pipeline.applications.by_id.account.sends.follow_missing import follow_missing
+from pipeline.applications.by_id.account.sends.moments import find_moments
+from pipeline.applications.by_id.account.sends.surplus import find_surplus
 from pipeline.applications.by_id.match.decoding import Reader, decode_logs
 from pipeline.applications.by_id.match.matching import count_tasks
 from pipeline.applications.by_id.match.sends.join import match_sends, sift_parcels
+from pipeline.applications.by_id.match.sends.joined_rows import JoinedRows, select_readers
 from pipeline.applications.by_id.match.sends.matching import SendMatch
 from pipeline.applications.by_id.match.sends.sieve import RECORD
 from pipeline.applications.by_id.match.sends.topic_records import TopicReadings, list_readings
@@ -20,7 +26,7 @@ from pipeline.applications.by_id.read.declared_logs import (
     require_one_copy,
     require_payloads,
 )
-from pipeline.applications.by_id.read.earlier import EarlierRun, find_earlier_run
+from pipeline.applications.by_id.read.earlier import EarlierRun, OutputState, find_earlier_run
 from pipeline.applications.by_id.read.sends.packed_sends import (
     NoteObstacle,
     PackedSends,
@@ -29,12 +35,11 @@ from pipeline.applications.by_id.read.sends.packed_sends import (
 )
 from pipeline.applications.by_id.read.topics.logs import Log, PipelineLogs
 from pipeline.bronze.ingest.shares import count_cores
+from pipeline.model.delivery import Delivery
 from pipeline.settings.applications import DeclaredApplication
-from pipeline.settings.config import Config
 from pipeline.silver.run import ActiveRun
 from pipeline.spark.tuning import tune_for_comparison
 from pipeline.spark.unions import unite
-from pipeline.storage.tables.job_names import name_subject
 
 _MANY_ROWS = 100_000
 """From so many rows on, generating code pays off."""
@@ -48,9 +53,21 @@ class MapDeclarations(Protocol):
     ) -> list[Result]: ...
 
 
-def name_declaration(config: Config, entry: DeclaredApplication) -> AbstractContextManager[None]:
-    """The jobs of the block have its place in the settings."""
-    return name_subject(f"applications.{config.applications.index(entry)}")
+@dataclass(frozen=True)
+class SendResults:
+    """The rows of all producers for the tables of `delivery`.
+
+    Attributes:
+        ranges: They have `ranges.COLUMNS`.
+        missing: For `silver.missing_send`.
+        repeats: The producers that have repeated records, each with ranges that include its own.
+    """
+
+    rows: list[Delivery] = field(default_factory=list)
+    outputs: list[OutputState] = field(default_factory=list)
+    ranges: list[DataFrame] = field(default_factory=list)
+    missing: list[DataFrame] = field(default_factory=list)
+    repeats: list[tuple[DeclaredApplication, DataFrame]] = field(default_factory=list)
 
 
 class _Producer(NamedTuple):
@@ -83,6 +100,7 @@ class Producers:
         self._task_count = 1
         self._sends: PackedSends | None = None
         self._readings: dict[int, TopicReadings] = {}
+        self._results = SendResults()
 
     def list_unpinned(self) -> list[DeclaredApplication]:
         """Returns those whose sends Spark may be unable to read again."""
@@ -172,13 +190,16 @@ class Producers:
             for number, own in readings.items()
         }
 
-    def compare(self, parcels: DataFrame) -> list[SendResult]:
+    def compare(self, parcels: DataFrame) -> SendResults:
         """Takes the result of `decode_logs` for its readers."""
         results = self._compare(self._readings, parcels)
         if whole := {own: self._cover_logs(own) for own in self._readings if own not in results}:
             parcels = decode_logs(self._run, self._to_readers(whole), self._hash_key)
             results |= self._compare(whole, parcels)
-        return self._add_settled(dict(sorted(results.items())))
+        completed = self._add_settled(dict(sorted(results.items())))
+        self._results.rows.extend(own.row for own in completed)
+        self._results.outputs.extend(state for own in completed for state in own.outputs)
+        return self._results
 
     def _compare(
         self, readings: Mapping[int, TopicReadings], parcels: DataFrame
@@ -187,16 +208,36 @@ class Producers:
         assert self._sends
         sifted = sift_parcels(readings, self._sends.parcels, parcels, self._task_count)
         with tune_for_comparison(self._run.spark, is_large=sifted.count() > _MANY_ROWS):
-            matches = match_sends(self._run, readings, self._sends, parcels, sifted)
-            results = self._map(partial(self._check, matches), matches)
-        return {number: own for number, own in zip(matches, results, strict=True) if own}
+            matches, joined = match_sends(self._run, readings, self._sends, parcels, sifted)
+            usual = [item for item in matches.items() if not settled_sends.is_unusual(item[1])]
+            return self._judge(joined, self._map(lambda item: self._make_case(*item), usual))
 
-    def _check(self, matches: Mapping[int, SendMatch], number: int) -> SendResult | None:
-        match = matches[number]
-        with name_declaration(self._run.config, match.entry):
-            return SendCheck(
-                self._run, self._logs, self._producers[number].earlier, match
-            ).compare()
+    def _make_case(self, reader: int, match: SendMatch) -> Case:
+        earlier = self._producers[reader].earlier
+        return Case(reader, match, earlier, find_moments(match, self._logs, earlier))
+
+    def _judge(self, joined: JoinedRows, cases: Sequence[Case]) -> dict[int, SendResult]:
+        missing = follow_missing(self._run, self._logs, joined, cases)
+        checks = [SendCheck(self._logs, case, missing.summaries[case.reader]) for case in cases]
+        fields = compare_fields(joined, cases)
+        changed = [
+            own for check in checks for own in check.judge_fields(fields.counts[check.reader])
+        ]
+        surplus = find_surplus(self._run, joined, cases, select_changed(joined, fields, changed))
+        concluded = self._map(lambda own: own.conclude(joined, surplus.counts[own.reader]), checks)
+        results = {check.reader: own for check, own in zip(checks, concluded, strict=True) if own}
+        if results and missing.rows is not None:
+            self._results.missing.append(select_readers(missing.rows, results).drop("reader"))
+        if results and surplus.ranges is not None:
+            names = select_readers(joined.names, results)
+            ranges = surplus.ranges.join(names, ["group_id", "output"], "left_semi")
+            self._results.ranges.append(ranges)
+            self._results.repeats.extend(
+                (self._producers[reader].entry, ranges)
+                for reader, own in results.items()
+                if own.row.repeated_count
+            )
+        return results
 
     def _add_settled(self, results: Mapping[int, SendResult]) -> list[SendResult]:
         assert self._sends

@@ -97,15 +97,17 @@ def find_starts(
 
 def is_unusual(match: SendMatch) -> bool:
     """Whether the join itself shows that the older records are needed. Some rows must show where the source ends."""
+    if not match.settled_times:
+        return False
     last_ms = max(match.list_times("last_ms"), default=NEVER)
-    has_last_rows = match.count("arrived") and last_ms + 1 >= match.records.settled_times.stop
+    has_last_rows = match.count("arrived") and last_ms + 1 >= match.settled_times.stop
     return not has_last_rows or any(map(match.count, _UNUSUAL))
 
 
 def choose_settled_times(match: SendMatch, row: Delivery) -> range:
     """Takes a producer of which each send is in order, and returns the times that the next night need not read."""
     start_ms = min(match.list_times("first_arrived_ms"), default=NEVER)
-    if earlier_times := match.records.settled_times:
+    if earlier_times := match.settled_times:
         start_ms = earlier_times.start
     if row.decided_start_ms is None or row.decided_end_ms is None:
         return range(0)

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
+from pipeline.applications.by_id.match.sends.joined_rows import JoinedRows
 from pipeline.applications.by_id.match.sends.matching import (
     HAS_ROW,
     ID,
@@ -17,7 +18,6 @@ from pipeline.applications.by_id.match.sends.matching import (
     IS_REPEATED,
     LACKS_COPIES,
     IdTotals,
-    JoinedRows,
     RowTotals,
     SendMatch,
     SendTotals,
@@ -25,9 +25,9 @@ from pipeline.applications.by_id.match.sends.matching import (
 from pipeline.applications.by_id.match.sends.sieve import IS_RECORD, IS_SEND, RECORD, sift_sends
 from pipeline.applications.by_id.match.sends.topic_records import (
     TopicReadings,
-    TopicRecords,
     collect_signs,
     describe_records,
+    describe_topics,
     place_events,
 )
 from pipeline.applications.by_id.read.sends.hashing import SEND
@@ -123,7 +123,7 @@ def match_sends(
     packed: PackedSends,
     record_parcels: DataFrame,
     sifted: DataFrame,
-) -> dict[int, SendMatch]:
+) -> tuple[dict[int, SendMatch], JoinedRows]:
     """`sifted` is the result of `sift_parcels`."""
     events = place_events(sifted.where(IS_RECORD).select("reader", *RECORD.names), producers)
     records = describe_records(events)
@@ -134,17 +134,20 @@ def match_sends(
     ids = keep_rows(_join_ids(sends, records), is_lazy=True)
     signs = collect_signs(events)
     totals = _collect_totals(described, ids, producers)
-    sends = sifted.where(_IS_COMPARABLE).select("reader", *SEND.names)
-    rows = JoinedRows(packed.parcels, sends, ids.where(f"NOT ({IS_EARLIER})"))
-    return {
+    matches = {
         number: SendMatch(
-            TopicRecords(run, number, own, signs[number], sifted=sifted, parcels=record_parcels),
-            packed.sources[number],
-            totals[number],
-            rows,
+            describe_topics(run, own, signs[number]), packed.sources[number], totals[number]
         )
         for number, own in producers.items()
     }
+    return matches, JoinedRows(
+        producers,
+        sends=sifted.where(_IS_COMPARABLE).select("reader", *SEND.names),
+        records=records,
+        ids=ids.where(f"NOT ({IS_EARLIER})"),
+        send_parcels=packed.parcels,
+        record_parcels=record_parcels,
+    )
 
 
 def _describe_producers(run: ActiveRun, producers: Mapping[int, TopicReadings]) -> DataFrame:

@@ -5,19 +5,17 @@ So a transaction that was aborted and repeated is right with one readable record
 """
 
 from collections.abc import Sequence
-from functools import cached_property
+from dataclasses import dataclass
 from typing import NamedTuple
 
-from pyspark.sql import DataFrame
-from pyspark.sql import functions as F
-
+from pipeline.applications.by_id.match.matching import are_ids_shared
 from pipeline.applications.by_id.match.sends.topic_records import TopicRecords
-from pipeline.applications.by_id.read.parcels import unpack_candidates
-from pipeline.applications.by_id.read.sends.hashing import SEND
 from pipeline.applications.by_id.read.sends.sources import SendOutcome, SourceFacts
-from pipeline.storage.tables.spark_reader import make_local_frame
+from pipeline.settings.applications import DeclaredApplication
 
 ID = ["hash_high", "hash_low"]
+OWN_ID = ["reader", *ID]
+"""The same id of two producers is two sends."""
 IS_ACKNOWLEDGED = f"outcome = '{SendOutcome.ACKNOWLEDGED}'"
 IS_MISSING = "acknowledged_rows > 0 AND copies = 0"
 LACKS_COPIES = "acknowledged_rows > copies AND copies > 0 AND open_copies = 0"
@@ -31,7 +29,6 @@ IS_EARLIER = """settled_rows > 0 AND settled_rows = acknowledged_rows + unknown_
 """An earlier night has found such a send in order, and this one has not read its record."""
 _MANY_MISPLACED = 10
 """A few sends may have been repaired by hand."""
-_LOGS = "log int, topic string, partition int, replica_id bigint"
 
 
 class IdTotals(NamedTuple):
@@ -98,75 +95,44 @@ class SendTotals(NamedTuple):
     earlier_unacknowledged: int
 
 
-class JoinedRows(NamedTuple):
-    """The rows of all producers, each with its `reader`. See `SendMatch`."""
-
-    send_parcels: DataFrame
-    sends: DataFrame
-    ids: DataFrame
-
-
+@dataclass(frozen=True)
 class SendMatch:
-    """Both sides of one producer, and their join. It plans no query until one of its frames is needed.
+    """`JoinedRows` has the single rows."""
 
-    Spark takes rows from parcels for few, however many they are. So a join of two such frames needs the hint `merge`.
-    """
+    records: TopicRecords
+    source: SourceFacts
+    totals: SendTotals
 
-    def __init__(
-        self, records: TopicRecords, source: SourceFacts, totals: SendTotals, rows: JoinedRows
-    ) -> None:
-        self.entry = records.entry
-        self.records = records
-        self.source = source
-        self.totals = totals
-        self._rows = rows
+    @property
+    def entry(self) -> DeclaredApplication:
+        return self.records.read.entry
 
-    def _select_own(self, rows: DataFrame) -> DataFrame:
-        return rows.where(f"reader = {self.records.reader:d}").drop("reader")
+    @property
+    def settled_times(self) -> range:
+        """Is empty if the whole topics were read."""
+        return self.records.read.settled_times
 
-    @cached_property
-    def sends(self) -> DataFrame:
-        """The rows of `SEND` that have passed the sieve, and can be compared."""
-        return self._select_own(self._rows.sends)
-
-    @cached_property
-    def ids(self) -> DataFrame:
-        """One row for each id that has passed the sieve. `join.py` has the columns."""
-        return self._select_own(self._rows.ids)
-
-    @cached_property
-    def log_names(self) -> DataFrame:
-        """The `topic`, `partition` and `replica_id` of each `log`."""
-        rows = [(number, *log.key, log.replica_id) for number, log in enumerate(self.records.logs)]
-        return F.broadcast(make_local_frame(self.sends.sparkSession, rows, _LOGS))
+    @property
+    def has_offsets(self) -> bool:
+        assert self.entry.sent
+        return "offset" in self.entry.sent.columns
 
     @property
     def may_lack_copies(self) -> bool:
         """Whether offsets can show that one of several events with the same id is missing."""
-        assert self.entry.sent
-        has_offsets = "offset" in self.entry.sent.columns
-        return has_offsets and not self.entry.deduplicates and self.count("lacking_copies") > 0
+        return self.has_offsets and not self.entry.deduplicates and self.count("lacking_copies") > 0
+
+    @property
+    def has_shared_ids(self) -> bool:
+        """With `deduplicates`, the source may have several rows for one event."""
+        send_count = self.count("arrived") + self.count("missing")
+        return are_ids_shared(self.count("shared"), send_count) and not self.entry.deduplicates
 
     @property
     def has_wrong_offsets(self) -> bool:
         """Whether the sends that have arrived refute the offsets of the source."""
         count = self.count("misplaced")
         return count >= _MANY_MISPLACED and 2 * count > self.count("arrived")
-
-    def may_end_in_cut_id(self) -> bool:
-        """Whether the unfinished last row of a file has the id of another, as if 120 had been cut to 12."""
-        line = self.source.unfinished_line
-        if line is None or not (self.count("lacking_copies") or self.count("shared")):
-            return False
-        lines = self.sends.groupBy(ID).agg(
-            F.min("line").alias("first"), F.max("line").alias("last")
-        )
-        return not lines.where(f"first < {line:d} AND last = {line:d}").isEmpty()
-
-    def read_candidates(self, wanted: DataFrame) -> DataFrame:
-        """Returns at least the rows with some values, even those that the sieve has dropped."""
-        rows = unpack_candidates(self._select_own(self._rows.send_parcels), SEND, wanted)
-        return rows.where("is_of_output AND hash_high IS NOT NULL")
 
     def count(self, name: str) -> int:
         """Adds up a count of `IdTotals`."""

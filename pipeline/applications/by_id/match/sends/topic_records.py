@@ -1,7 +1,6 @@
 """Reads the ids in the topics of a producer, with the reader of the pipelines, and says how whole each log was."""
 
 from collections.abc import Mapping, Sequence
-from functools import cached_property
 from operator import attrgetter
 from types import MappingProxyType
 from typing import NamedTuple
@@ -10,9 +9,7 @@ from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
 from pipeline.applications.by_id.fates import ComparisonSign
-from pipeline.applications.by_id.match.sends.sieve import IS_RECORD, RECORD
 from pipeline.applications.by_id.read.earlier import EarlierRun
-from pipeline.applications.by_id.read.parcels import unpack_candidates
 from pipeline.applications.by_id.read.topics.events import (
     OFFSETS,
     UNKNOWN_OUTCOME,
@@ -22,12 +19,10 @@ from pipeline.applications.by_id.read.topics.events import (
     is_in_tombstone,
 )
 from pipeline.applications.by_id.read.topics.hole_times import Holes
-from pipeline.applications.by_id.read.topics.log_shares import read_transactions
 from pipeline.applications.by_id.read.topics.logs import Log
 from pipeline.applications.by_id.request import LogWindow
 from pipeline.model.grouping import group_rows
 from pipeline.model.keys import Partition
-from pipeline.model.query import Span
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import ActiveRun
 from pipeline.storage.tables.spark_reader import make_local_frame
@@ -67,8 +62,8 @@ class Sign(NamedTuple):
     last_offset: int
 
 
-class TopicRecords:
-    """The records in the output topics of a producer. It plans no query until one of its frames is needed.
+class TopicRecords(NamedTuple):
+    """What the read has shown about the output topics of a producer.
 
     Attributes:
         logs: The partitions. One starts later than in the copy if the broker has since removed its records, and is not
@@ -78,48 +73,11 @@ class TopicRecords:
         has_tombstones: Some records have no value, and the id is in the value.
     """
 
-    def __init__(
-        self,
-        run: ActiveRun,
-        reader: int,
-        read: TopicReadings,
-        signs: Sequence[Sign],
-        *,
-        sifted: DataFrame,
-        parcels: DataFrame,
-    ) -> None:
-        """`sifted` and `parcels` have the rows of all producers."""
-        self.reader = reader
-        self.entry = read.entry
-        self.settled_times = read.settled_times
-        self.logs = _apply_signs(run, read, signs)
-        self.holes = _count_holes(read, self.logs, signs)
-        self.undecoded = _describe_undecoded(read.logs, signs)
-        self.has_tombstones = any(sign.is_tombstone for sign in signs)
-        self._run = run
-        self._read = read
-        self._sifted = sifted
-        self._parcels = parcels
-
-    @cached_property
-    def rows(self) -> DataFrame:
-        """One for each record that has passed the sieve. See `describe_records`."""
-        events = self._sifted.where(f"reader = {self.reader:d} AND {IS_RECORD}")
-        return self._describe(events.select("reader", *RECORD.names))
-
-    @cached_property
-    def transactions(self) -> DataFrame:
-        """The rows of `silver.partition_txn` of its logs."""
-        return read_transactions(self._run, self._read.readings, Span.HISTORY)
-
-    def read_candidates(self, offsets: DataFrame) -> DataFrame:
-        """Takes a column `offset`. Returns rows for at least all records there, even if the sieve has dropped them."""
-        parcels = self._parcels.where(f"reader = {self.reader:d}")
-        events = unpack_candidates(parcels, RECORD, offsets)
-        return self._describe(events.selectExpr("*", f"{self.reader:d} AS reader"))
-
-    def _describe(self, events: DataFrame) -> DataFrame:
-        return describe_records(place_events(events, {self.reader: self._read})).drop("reader")
+    read: TopicReadings
+    logs: list[Log]
+    holes: Mapping[Partition, Holes]
+    undecoded: str | None
+    has_tombstones: bool
 
 
 def list_readings(
@@ -195,6 +153,17 @@ def collect_signs(events: DataFrame) -> Mapping[int, list[Sign]]:
         .drop("name")
     )
     return group_rows(map(Sign._make, totals.collect()), attrgetter("reader"))
+
+
+def describe_topics(run: ActiveRun, read: TopicReadings, signs: Sequence[Sign]) -> TopicRecords:
+    present_logs = _apply_signs(run, read, signs)
+    return TopicRecords(
+        read=read,
+        logs=present_logs,
+        holes=_count_holes(read, present_logs, signs),
+        undecoded=_describe_undecoded(read.logs, signs),
+        has_tombstones=any(sign.is_tombstone for sign in signs),
+    )
 
 
 def _apply_signs(run: ActiveRun, read: TopicReadings, signs: Sequence[Sign]) -> list[Log]:

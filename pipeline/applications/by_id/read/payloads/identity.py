@@ -214,14 +214,15 @@ def _hash_parts(
 
 
 def _derive_keys(hash_key: bytes) -> tuple[str, str]:
-    """pandas takes a key as a text of 16 bytes."""
+    """Each is a text of 16 bytes, as pandas takes it."""
     characters = b64encode(blake2b(hash_key, digest_size=24).digest()).decode()
     return characters[:16], characters[16:]
 
 
 def _hash_all(ids: list[bytes], key: str) -> Array:
     """This is SipHash, which is made for keyed hashes of short texts. pandas computes it without a loop in Python."""
-    return hash_array(np.array(ids, object), hash_key=key, categorize=False).view(np.int64)
+    hashes: Array = hash_array(np.array(ids, object), hash_key=key, categorize=False)
+    return hashes.view(np.int64)
 
 
 def spell_number(number: float | Decimal) -> str:
