@@ -76,7 +76,7 @@ def unpack_candidates(parcels: DataFrame, schema: pa.Schema, wanted: DataFrame) 
     if len(values) == _MAX_WANTED_ROWS:
         values = wanted.select("reader").distinct().toArrow()
     own_parcels = parcels.where(F.col("reader").isin(pc.unique(values["reader"]).to_pylist()))
-    ddl = from_arrow_schema(schema).add("reader", "int")
+    ddl = from_arrow_schema(schema).add("reader", "integer")
     return own_parcels.mapInArrow(partial(_unpack_candidates, values), ddl)
 
 
