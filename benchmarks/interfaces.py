@@ -131,6 +131,10 @@ def time_session(logs: Path, folder: Path) -> None:
         answer = str(run.trace(shop.REPEATED_ORDER))
     if not answer.startswith("REPEATED"):
         sys.exit(f"run.trace says:\n{answer}")
+    with print_time("run.trace with a field in that session"):
+        run.trace(shop.REPEATED_ORDER, field="cents")
+    with print_time("kta.audit with same in that session"):
+        kta.audit(logs, conf=shop.declare_fields(folder), spark=spark)
     for function in ("duplicates", "transactions"):
         with print_time(f"read_logs and {function} in that session"):
             count = transforms.compute(function, logs)
@@ -177,6 +181,15 @@ def time_output(logs: Path, folder: Path, output: str, place: str) -> None:
     time_command(f"publish, {place}", "published run", "publish", folder / f"lake {place}", *stored)
 
 
+def time_declaring(logs: Path, folder: Path) -> None:
+    """Needs the output on a disk."""
+    time_command("init", "billing-0", "init", "--input", logs)
+    trace = "trace", shop.REPEATED_ORDER, "--field", "cents"
+    time_command("trace --field", "REPEATED", *trace, "--output", folder / "output")
+    settings = "--conf", shop.declare_fields(folder), "--output", folder / "with-fields"
+    time_command("an audit of the files with same", "FAILED", "--input", logs, *settings)
+
+
 def create_offsets_topic(bootstrap: str) -> None:
     """Without `__consumer_offsets`, `mirror` waits ten seconds for a coordinator. A new one may refuse at first."""
     with closing(open_peer(bootstrap)) as consumer:
@@ -206,6 +219,7 @@ def time_size(folder: Path, services: int, orders: int, delay_s: float) -> None:
         peer.print_together(list(logs.rglob("*.log")), at_once=2)
     time_command("  baseline: --version", "kafka-transaction-audit", "--version")
     time_output(logs, folder, str(folder / "output"), "on a disk")
+    time_declaring(logs, folder)
     with ProcessPoolExecutor(1, get_context("spawn")) as process:
         process.submit(time_session, logs, folder).result()
     (store := folder / "store").mkdir()

@@ -37,6 +37,17 @@ def write_shop(bootstrap: str, folder: Path, services: int, orders: int) -> None
     (folder / SETTINGS).write_text(json.dumps({"applications": applications}))
 
 
+def declare_fields(folder: Path) -> Path:
+    """Writes and returns settings in which each application also has two fields in `same`."""
+    settings = json.loads((folder / SETTINGS).read_text())
+    for entry in settings["applications"]:
+        if "group" in entry:
+            entry["same"] = ["value.cents", "value.country"]
+    path = folder / "with-fields.yaml"
+    path.write_text(json.dumps(settings))
+    return path
+
+
 def write_orders(bootstrap: str, service: int, count: int) -> list[tuple[object, ...]]:
     """Returns the row that the producer has noted for each send. Another order stands in the place of the lost one."""
     topic = _create_topic(bootstrap, f"orders-{service}")
