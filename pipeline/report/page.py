@@ -1,5 +1,6 @@
 """`report.html`: one page for people, which is also readable without its style sheet and script."""
 
+import re
 from collections.abc import Sequence
 from functools import cache
 from itertools import accumulate
@@ -97,6 +98,7 @@ def render_page_files(
         shown=shown,
         left_out=left_out,
         ranks={finding.finding_id: rank for rank, finding in enumerate(shown)},
+        short_ids={finding.finding_id[:12] for finding in shown},
         timelines={finding.finding_id: timeline for finding, timeline in zip(current, timelines)},
         ranges={
             finding.finding_id: list_first_ranges(
@@ -148,6 +150,7 @@ def load_template(name: str) -> Template:
         lstrip_blocks=True,
     )
     environment.filters.update(spell_out=words.spell_out, counted=format_count)
+    environment.filters.update(split_at=lambda text, pattern: re.split(pattern, text))
     environment.globals.update(advice=advice, examples=examples, run_text=run_text, words=words)
     environment.globals.update(
         plot=plot, launcher=LAUNCHER, max_full=MAX_FULL, is_first_step=is_first_step

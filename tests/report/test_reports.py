@@ -83,6 +83,23 @@ def test_a_doubt_about_each_of_15_000_replicas_leaves_the_reports_small(output: 
         )
 
 
+@pytest.mark.parametrize(
+    ("topic", "shown"),
+    [("orders", "Set <code>by</code> to &lt;id&gt;."), ("a`b", "Set `by` to &lt;id&gt;.")],
+)
+def test_the_page_shows_a_setting_in_advice_as_code(output: str, topic: str, shown: str) -> None:
+    finding = make_finding(topic=topic, advice="Set `by` to <id>.")
+    assert f"<p>{shown.removesuffix('.')}" in render_page(change_summary(), [finding], output)
+
+
+def test_the_line_about_waiting_links_to_its_finding(output: str) -> None:
+    finding = make_finding()
+    short_id = finding.finding_id[:12]
+    run = change_summary(overview={"waiting": f"See {short_id}, and not 0123456789ab."})
+    line = f'See <a href="#f-{short_id}">{short_id}</a>, and not 0123456789ab.'
+    assert line in render_page(run, [finding], output)
+
+
 def test_the_page_begins_with_the_problems_and_folds_the_advice(output: str) -> None:
     causes = [make_finding(partition=number, advice=f"do {number}") for number in range(12)]
     findings = [make_finding(code="lso_pinned", advice="do 9"), *causes]
