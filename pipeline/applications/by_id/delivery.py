@@ -433,8 +433,10 @@ def _count_left_out(rows: Sequence[Delivery]) -> Iterator[str]:
     """Says how many records and sends were not checked, and why."""
     if count := sum(row.pending_count or 0 for row in rows if not row.is_producer):
         yield f"{format_count(count, 'record')} that {plural(count, 'is', 'are')} not due yet"
-    if count := sum(row.pending_count or 0 for row in rows if row.is_producer):
-        yield f"{format_count(count, 'send')} that {plural(count, 'is', 'are')} not due yet (see max_delay)"
+    producers = [row for row in rows if row.is_producer]
+    if count := sum(row.pending_count or 0 for row in producers):
+        stalled = "stalled or " if any(row.waiting_since_ms for row in producers) else ""
+        yield f"{format_count(count, 'send')} that {plural(count, 'is', 'are')} {stalled}not due yet (see max_delay)"
     if count := sum(row.input_unchecked_count or 0 for row in rows if row.is_producer):
         sends = format_count(count, "send")
         yield f"{sends} that retention or compaction may have removed, or that could not be compared"

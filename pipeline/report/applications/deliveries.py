@@ -306,7 +306,8 @@ def describe_uncounted(total: DeliveryCount, findings: Iterable[Finding]) -> str
     """Returns what to add to the counts if open findings have more. A finding can outlast its input records."""
     reported: Counter[str] = Counter()
     for finding in findings:
-        if finding.code == "delivery" and finding.status in CURRENT:
+        # Stalled records count as pending.
+        if finding.code == "delivery" and finding.status in CURRENT and finding.label != "stalled":
             # A finding of this run counts the surplus copies of a repeated record, and the total counts the record.
             # Each changed field of a record has a finding too.
             is_comparable = finding.label not in ("repeated", "changed") or finding.proven_by

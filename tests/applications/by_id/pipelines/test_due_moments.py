@@ -21,7 +21,7 @@ COMMITS = """(
         append_ms AS marker_ms, append_ms AS record_offset, bigint(NULL) AS previous_append_ms, 'owned' AS ownership, *
     FROM VALUES (40, NULL, 40, 'committed'), (50, 40, 70, 'committed'), (52, 70, 80, 'aborted'),
         (58, 70, 90, 'committed') AS commits(append_ms, first_offset, committed_offset, outcome))"""
-WANTED = "(SELECT 'g' AS group_id, 't' AS topic, 0 AS partition, 0 AS start)"
+WANTED = "(SELECT 'g' AS group_id, 't' AS topic, 0 AS partition, 0 AS start, {times})"
 
 
 @pytest.mark.slow
@@ -41,8 +41,9 @@ WANTED = "(SELECT 'g' AS group_id, 't' AS topic, 0 AS partition, 0 AS start)"
 def test_the_commits_show_what_is_due(spark, changes, view, column, expected):
     moments = choose_moments(**TIMES | changes)
     values = moments._asdict() | {"whole_since_ms": NEVER}
-    rows = run_steps(spark, _COMMITS, view, values, transaction_input=COMMITS, wanted=WANTED)
-    assert sorted(row[column] for row in rows) == expected
+    wanted = WANTED.format(times=", ".join(f"{ms}L AS {name}" for name, ms in values.items()))
+    rows = run_steps(spark, _COMMITS, view, {}, transaction_input=COMMITS, wanted=wanted)
+    assert sorted((row if view else row.progress)[column] for row in rows) == expected
 
 
 @pytest.mark.parametrize(("reached_ms", "due_ms", "proven_ms"), [(ALWAYS, 55, 55), (50, 54, 44)])

@@ -23,7 +23,7 @@ from pipeline.applications.by_id.read.earlier import OutputState
 from pipeline.applications.by_id.read.topics.logs import PipelineLogs
 from pipeline.model.delivery import Delivery
 from pipeline.model.text import format_count, plural
-from pipeline.replay.log_coverage import ALWAYS, NEVER
+from pipeline.replay.log_coverage import NEVER
 from schemas.delivery import DeliveryObstacle, InputCount, OutputCount
 from schemas.gold import Effect
 
@@ -137,11 +137,16 @@ class SendCheck:
         """Whether each missing send is pending or excused. Earlier repeats do not count, because they stay stored."""
         if row.obstacle or row.has_losses or row.waiting_since_ms or row.after_source_count:
             return False
-        settled_times = self._match.settled_times
-        first_settled_ms = settled_times.start if settled_times else ALWAYS
+        if not self._states.keys() <= {SendState.PENDING, SendState.CONFIRMED, *_EXCUSED}:
+            return False
+        if not (settled_times := self._match.settled_times):
+            return True
+        # Any other send may have its record among those that were not read.
+        earlier_end_ms = settled_sends.find_earlier_end_ms(self._earlier)
         return all(
-            state is SendState.PENDING
-            or (state in (*_EXCUSED, SendState.CONFIRMED) and (own.last_ms or 0) < first_settled_ms)
+            (own.first_ms or NEVER) > earlier_end_ms
+            if state is SendState.PENDING
+            else (own.last_ms or NEVER) < settled_times.start
             for state, own in self._states.items()
         )
 

@@ -2,7 +2,7 @@
 
     time of the sends      settled_start_ms                 decided_end_ms
                            | settled: each was in order     | compared tonight
-    records that are read                               |   with a margin for `max_delay`
+    records that are read                               |   from the first that was not due
 
 No run stores an id. So a night reads all rows of the source, and relies on the earlier one only if it still has as many
 settled rows. If the new records show anything unusual, such as a missing send or another record of a settled one,
@@ -86,22 +86,23 @@ def find_starts(
     settled_end_ms: int,
 ) -> dict[Partition, int]:
     """Returns offsets from which the logs have the records of all later sends, unless their timestamps are wrong."""
+    due_offsets = {log.key: earlier.outputs[log.key].due_offset for log in logs}
+    if find_earlier_end_ms(earlier) < settled_end_ms:
+        return due_offsets  # That run has had no later send.
     margin_ms = entry.max_delay + all_logs.facts.config.clock_skew_ms
     margin_ms += 0 if source.has_time_zone else MAX_ZONE_AHEAD_MS
     later = all_logs.find_offsets_after(logs, settled_end_ms - margin_ms)
-    return {
-        log.key: min(later.get(log.key, log.end), earlier.outputs[log.key].due_offset)
-        for log in logs
-    }
+    return {key: min(offset, later.get(key, offset)) for key, offset in due_offsets.items()}
+
+
+def find_earlier_end_ms(earlier: EarlierRun) -> int:
+    """Returns the time of the last row that the earlier run has had."""
+    return max(row.source_end_ms or NEVER for row in earlier.all_inputs.values())
 
 
 def is_unusual(match: SendMatch) -> bool:
-    """Whether the join itself shows that the older records are needed. Some rows must show where the source ends."""
-    if not match.settled_times:
-        return False
-    last_ms = max(match.list_times("last_ms"), default=NEVER)
-    has_last_rows = match.count("arrived") and last_ms + 1 >= match.settled_times.stop
-    return not has_last_rows or any(map(match.count, _UNUSUAL))
+    """Whether the join itself shows that the older records are needed."""
+    return bool(match.settled_times) and any(map(match.count, _UNUSUAL))
 
 
 def choose_settled_times(match: SendMatch, row: Delivery) -> range:

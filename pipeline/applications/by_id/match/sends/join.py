@@ -188,10 +188,13 @@ def _collect_totals(
     keys = F.expr("if(copies = 1, copy_log, NULL) AS log"), F.expr(f"{IS_EARLIER} AS is_earlier")
     of_ids = ids.groupBy("reader", *keys).agg(*_name_figures(_TOTALS))
     id_totals = group_rows(of_ids.collect(), attrgetter("reader"))
-    return {number: _add_up(row_totals.get(number), id_totals[number]) for number in producers}
+    return {
+        number: _add_up(row_totals.get(number), id_totals[number], own.settled_times)
+        for number, own in producers.items()
+    }
 
 
-def _add_up(of_rows: Any, of_ids: list[Any]) -> SendTotals:
+def _add_up(of_rows: Any, of_ids: list[Any], settled_times: range) -> SendTotals:
     """Takes one producer's rows of `_collect_totals`. Without a send or a record, it has none."""
     rows, dropped = RowTotals(), _Dropped()
     if of_rows:
@@ -203,9 +206,13 @@ def _add_up(of_rows: Any, of_ids: list[Any]) -> SendTotals:
         for own in of_ids
         if not own.is_earlier
     ]
+    # The settled times reach at most to the last row of the source.
+    of_dropped = _total_dropped(dropped)._replace(
+        last_ms=settled_times[-1] if settled_times else None
+    )
     return SendTotals(
         rows,
-        ids=[*compared, _total_dropped(dropped)],
+        ids=[*compared, of_dropped],
         earlier_acknowledged=dropped.dropped_earlier + sum(own.missing for own in earlier),
         earlier_unacknowledged=sum(own.dropped for own in earlier),
     )
