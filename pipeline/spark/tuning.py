@@ -19,6 +19,11 @@ BYTES_PER_LOG = 4 << 10
 """Even if it has no new bytes, a partition gives the queries as many rows as so many bytes do."""
 
 _PARTITIONS = "spark.sql.shuffle.partitions"
+_INTERPRETED = {
+    "spark.sql.codegen.wholeStage": "false",
+    "spark.sql.codegen.factoryMode": "NO_CODEGEN",
+    "spark.sql.constraintPropagation.enabled": "false",
+}
 _PARTITION_BYTES = 8 << 20
 _SMALLEST_TASK_BYTES = 256 << 10
 """A row of the audit compresses to a few bytes. With Spark's defaults, a few tasks would get millions of rows."""
@@ -45,9 +50,7 @@ def choose_settings(spark: SparkSession, input_bytes: int) -> dict[str, str]:
     if input_bytes < PLANNED_ONCE_BYTES:
         wanted["spark.sql.adaptive.enabled"] = "false"
     if input_bytes < INTERPRETED_BYTES:
-        wanted["spark.sql.codegen.wholeStage"] = "false"
-        wanted["spark.sql.codegen.factoryMode"] = "NO_CODEGEN"
-        wanted["spark.sql.constraintPropagation.enabled"] = "false"
+        wanted |= _INTERPRETED
     settings = {
         name: value
         for name, value in wanted.items()
@@ -106,6 +109,14 @@ def tune_for_tables(spark: SparkSession) -> AbstractContextManager[None]:
 def tune_for_comparison(spark: SparkSession, *, is_large: bool) -> Iterator[None]:
     with allow_older_versions(spark), tune_for_tables(spark) if is_large else nullcontext():
         yield
+
+
+def tune_for_few_rows(spark: SparkSession) -> AbstractContextManager[None]:
+    """Suspends the generation of code, however many bytes the audit has read."""
+    return override_settings(
+        spark,
+        {name: value for name, value in _INTERPRETED.items() if spark.conf.isModifiable(name)},
+    )
 
 
 def allow_older_versions(spark: SparkSession) -> AbstractContextManager[None]:

@@ -38,7 +38,7 @@ from pipeline.bronze.ingest.shares import count_cores
 from pipeline.model.delivery import Delivery
 from pipeline.settings.applications import DeclaredApplication
 from pipeline.silver.run import ActiveRun
-from pipeline.spark.tuning import tune_for_comparison
+from pipeline.spark.tuning import tune_for_comparison, tune_for_few_rows, tune_for_tables
 from pipeline.spark.unions import unite
 
 _MANY_ROWS = 100_000
@@ -207,10 +207,14 @@ class Producers:
         """Leaves out the producers that need their whole topics."""
         assert self._sends
         sifted = sift_parcels(readings, self._sends.parcels, parcels, self._task_count)
-        with tune_for_comparison(self._run.spark, is_large=sifted.count() > _MANY_ROWS):
+        tune = tune_for_tables if sifted.count() > _MANY_ROWS else tune_for_few_rows
+        with tune(self._run.spark):
             matches, joined = match_sends(self._run, readings, self._sends, parcels, sifted)
-            usual = [item for item in matches.items() if not settled_sends.is_unusual(item[1])]
-            return self._judge(joined, self._map(lambda item: self._make_case(*item), usual))
+        # This reads the headers of the logs, so it needs the session's own settings.
+        usual = [item for item in matches.items() if not settled_sends.is_unusual(item[1])]
+        cases = self._map(lambda item: self._make_case(*item), usual)
+        with tune(self._run.spark):
+            return self._judge(joined, cases)
 
     def _make_case(self, reader: int, match: SendMatch) -> Case:
         earlier = self._producers[reader].earlier
