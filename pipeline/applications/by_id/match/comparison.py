@@ -62,6 +62,7 @@ _COUNTS_OF_ID = {
     # The cleaner may have removed further inputs with their id.
     "compacted_inputs": "NOT is_target AND hole_sign IS NOT NULL",
     "older_outputs": "is_target AND offset < older_below",
+    "decided_outputs": "is_target AND offset < decided_below",
     "new_inputs": f"{_IS_INPUT} AND offset >= counted_below",
     "repeats": f"{_IS_INPUT} AND is_repeat AND position > 1",
     "passed_repeats": f"{_IS_INPUT} AND is_repeat AND position > 1 AND zone != {Zone.PENDING}",
@@ -150,7 +151,7 @@ _IS_EXACT = f"""CASE fate
   WHEN '{RecordFault.REPEATED}' THEN {_IS_EXACT_REPEAT}
   WHEN '{ComparisonSign.COMPACTED_REPEAT}' THEN {_IS_EXACT_REPEAT}
   WHEN '{RecordFault.ABORTED}' THEN {_IS_EXACT_ABORTED}
-  WHEN '{InputFate.REPAIRED}' THEN earlier_outputs < in_target
+  WHEN '{InputFate.REPAIRED}' THEN decided_outputs < in_target
   ELSE fate NOT IN {_CANDIDATES} END"""
 _REMARK = f"""CASE fate
   WHEN '{ComparisonSign.UNDECODED}' THEN remark

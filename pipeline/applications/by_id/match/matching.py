@@ -37,7 +37,7 @@ ALL_ALIKE = (
 _READING = (
     "reading int, topic string, partition int, started_by bigint, counted_below bigint, "
     "hole_sign string, uncut_from bigint, needs_first_output boolean, older_below bigint, "
-    "watched_start bigint, watched_end bigint, rule int, rule_kind string, is_target boolean, "
+    "decided_below bigint, watched_start bigint, watched_end bigint, rule int, rule_kind string, is_target boolean, "
     "is_selective boolean, least bigint, most bigint, deduplicates boolean, is_by_content boolean"
 )
 _RARELY_SHARED = 10
@@ -121,6 +121,7 @@ def _to_row(reading: Reading) -> tuple[object, ...]:
         window.uncut_from,
         window.needs_first_output,
         window.older_below,
+        window.decided_below,
         window.watched.start,
         window.watched.stop,
         reading.rule_number,

@@ -47,11 +47,10 @@ def carry_losses(
     pieces = keep_records(
         overlay(run.spark, layers).where("lost OR candidate OR unproven_candidate")
     )
-    is_left = "carried AND NOT repaired"
-    # A stand-in had an output all along. It only looks repaired once the other record with its id is gone.
-    is_repaired = "repaired AND (lost_note.is_exact OR repaired_note.is_exact)"
+    # A candidate may have had an output all along. It then looks repaired once the other record with its id is gone.
+    is_left = "carried AND NOT (repaired AND repaired_note.is_exact)"
     parts = [
-        pieces.where(f"lost AND carried AND NOT ({is_repaired})").select(
+        pieces.where(f"lost AND {is_left} AND NOT (repaired AND lost_note.is_exact)").select(
             F.lit(windows.entry.name).alias("group_id"),
             F.lit(windows.entry.output_name).alias("output"),
             F.lit(RecordFault.LOST.value).alias("effect"),
