@@ -351,9 +351,6 @@ def _fetch_logs(
 ) -> list[LogCopy]:
     task_costs = [costs[task.partition.key] for task in tasks]
     count = max(_THREADS, sum(task_costs) // _SHARE_BYTES)
-    data_bytes = sum(task_costs) - len(tasks) * _LOG_COST_BYTES
-    if data_bytes < MIB and sum(task_costs) < _SHARE_BYTES:
-        count = 1  # A further task would take longer to start than to fetch.
     if source.bytes_per_second:
         count = count_connections(source.bytes_per_second)
     shares = workers.balance(tasks, task_costs, count)
