@@ -15,7 +15,7 @@ from pipeline.model.delivery import ComparedRange, Delivery
 from pipeline.model.keys import Partition
 from pipeline.model.query import build_row
 from pipeline.model.summary import parse_summary
-from pipeline.replay.log_coverage import ALWAYS
+from pipeline.replay.log_coverage import ALWAYS, NEVER
 from pipeline.settings.applications import (
     DeclaredApplication,
     is_continued_by,
@@ -87,6 +87,11 @@ class EarlierRun(NamedTuple):
     def may_have_losses(self) -> bool:
         """A run with the same id may have been killed between storing its losses and storing their number."""
         return self.is_replaced or any(row.has_losses for row in self.all_inputs.values())
+
+    @property
+    def source_end_ms(self) -> int:
+        """For a producer, the time of the last row that its source has had."""
+        return max((row.source_end_ms or NEVER for row in self.all_inputs.values()), default=NEVER)
 
     @property
     def is_before_1_5(self) -> bool:

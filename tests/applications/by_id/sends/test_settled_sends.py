@@ -16,6 +16,7 @@ FAULTS = {
     "lost": [("lost", 1)],
     "sent_again": [("repeated", 1)],
     "written_again": [("repeated", 1)],
+    "id_of_other_writer": [("repeated", 1)],
     "late_row": [("lost", 1)],
     "late_answer": [("lost", 1)],
     "late_record": [("aborted", 1)],
@@ -38,6 +39,7 @@ def nights(spark, tmp_path_factory):
         return sender.wait()
 
     send("first")
+    senders["id_of_other_writer"].write("a")
     senders["retried"].drop("old-0", "never", outcome="failed")
     senders["late_answer"].drop("doubtful", outcome="unknown")
     senders["late_record"].drop("refused", outcome="failed")

@@ -298,7 +298,7 @@ class PipelineJudgement:
         records = format_count(self.count(ComparisonSign.OLDER_REPEAT), "record")
         self._note(
             DeliveryObstacle.AMBIGUOUS,
-            f"its output has a further copy of an id in {records}, such as offset {first.first_offset} of "
+            f"the id of an earlier output is also in {records} of its output, such as offset {first.first_offset} of "
             f"{first.topic}-{first.partition}. That is a repeat, unless retention has deleted an input record with "
             "the same id. Check with the producer of the input whether it has sent that id twice",
         )

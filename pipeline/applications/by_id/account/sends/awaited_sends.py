@@ -135,12 +135,11 @@ def _describe_unkept(case: Case, unkept_count: int, all_logs: PipelineLogs) -> _
     is_newer_copy = earlier.copied_ms < all_logs.copied_ms
     is_live = not match.entry.sent.file and match.source.written_ms is None
     written_ms = max([match.source.written_ms or 0, *match.list_times("last_ms")])
-    earlier_end_ms = max(row.source_end_ms or 0 for row in earlier.all_inputs.values())
     return _Unkept(
         reader=reader,
         unkept_count=unkept_count,
         due_ms=moments.due_ms,
         is_whole=all(map(all_logs.is_whole, match.records.logs)),
         were_all_gone=is_newer_copy and not is_live and written_ms <= all_logs.copied_ms,
-        were_earlier_gone=is_newer_copy and earlier_end_ms <= moments.due_ms,
+        were_earlier_gone=is_newer_copy and earlier.source_end_ms <= moments.due_ms,
     )

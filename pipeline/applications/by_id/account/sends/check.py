@@ -129,11 +129,11 @@ class SendCheck:
             row = row._replace(decided_start_ms=decided.start, decided_end_ms=decided.stop)
         outputs = list(self._describe_outputs(match, is_complete=not doubt))
         can_settle = settled_sends.can_settle(self.entry, self._logs, match.records.logs)
-        if can_settle and self._is_in_order(row):
+        if can_settle and self._has_no_new_fault(row):
             return SendResult(row, outputs, settled_sends.choose_settled_times(match, row))
         return None if match.settled_times else SendResult(row, outputs, range(0))
 
-    def _is_in_order(self, row: Delivery) -> bool:
+    def _has_no_new_fault(self, row: Delivery) -> bool:
         """Whether each missing send is pending or excused. Earlier repeats do not count, because they stay stored."""
         if row.obstacle or row.has_losses or row.waiting_since_ms or row.after_source_count:
             return False
@@ -142,9 +142,8 @@ class SendCheck:
         if not (settled_times := self._match.settled_times):
             return True
         # Any other send may have its record among those that were not read.
-        earlier_end_ms = settled_sends.find_earlier_end_ms(self._earlier)
         return all(
-            (own.first_ms or NEVER) > earlier_end_ms
+            (own.first_ms or NEVER) > self._earlier.source_end_ms
             if state is SendState.PENDING
             else (own.last_ms or NEVER) < settled_times.start
             for state, own in self._states.items()

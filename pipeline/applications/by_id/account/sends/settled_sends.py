@@ -1,7 +1,7 @@
-"""Lets an incremental audit leave out the records of the sends that an earlier night has found in order.
+"""Lets an incremental audit leave out the records of the sends that an earlier night has found right.
 
     time of the sends      settled_start_ms                 decided_end_ms
-                           | settled: each was in order     | compared tonight
+                           | settled: each was right        | compared tonight
     records that are read                               |   from the first that was not due
 
 No run stores an id. So a night reads all rows of the source, and relies on the earlier one only if it still has as many
@@ -87,17 +87,12 @@ def find_starts(
 ) -> dict[Partition, int]:
     """Returns offsets from which the logs have the records of all later sends, unless their timestamps are wrong."""
     due_offsets = {log.key: earlier.outputs[log.key].due_offset for log in logs}
-    if find_earlier_end_ms(earlier) < settled_end_ms:
+    if earlier.source_end_ms < settled_end_ms:
         return due_offsets  # That run has had no later send.
     margin_ms = entry.max_delay + all_logs.facts.config.clock_skew_ms
     margin_ms += 0 if source.has_time_zone else MAX_ZONE_AHEAD_MS
     later = all_logs.find_offsets_after(logs, settled_end_ms - margin_ms)
     return {key: min(offset, later.get(key, offset)) for key, offset in due_offsets.items()}
-
-
-def find_earlier_end_ms(earlier: EarlierRun) -> int:
-    """Returns the time of the last row that the earlier run has had."""
-    return max(row.source_end_ms or NEVER for row in earlier.all_inputs.values())
 
 
 def is_unusual(match: SendMatch) -> bool:
@@ -106,7 +101,9 @@ def is_unusual(match: SendMatch) -> bool:
 
 
 def choose_settled_times(match: SendMatch, row: Delivery) -> range:
-    """Takes a producer of which each send is in order, and returns the times that the next night need not read."""
+    """Takes a producer without a new fault, and returns the times that the next night need not read."""
+    if match.count("other_records"):
+        return range(0)  # A later send may have the id of such a record, and is then repeated.
     start_ms = min(match.list_times("first_arrived_ms"), default=NEVER)
     if earlier_times := match.settled_times:
         start_ms = earlier_times.start

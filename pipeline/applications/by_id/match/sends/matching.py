@@ -26,7 +26,7 @@ IS_FAILED_BUT_READABLE = (
 HAS_ROW = "acknowledged_rows + unknown_rows + failed_rows > 0"
 IS_EARLIER = """settled_rows > 0 AND settled_rows = acknowledged_rows + unknown_rows + failed_rows
     AND copies + open_copies = 0"""
-"""An earlier night has found such a send in order, and this one has not read its record."""
+"""An earlier night has found such a send right, and this one has not read its record."""
 _MANY_MISPLACED = 10
 """A few sends may have been repaired by hand."""
 
