@@ -55,6 +55,7 @@ from pipeline.report.problems import build_rows, find_problems
 from pipeline.report.timeline.build import Timeline
 from pipeline.report.urgency import list_open_transactions
 from pipeline.settings.config import Config
+from pipeline.settings.record_rules import Format
 from pipeline.settings.sections import Cluster
 from pipeline.settings.values import parse_target
 from pipeline.storage import store
@@ -100,6 +101,7 @@ class Run(AuditedLogs):
         *,
         cluster: Cluster | None = None,
         declared_by: DeclaredBy | None = None,
+        formats: Sequence[Format] = (),
     ) -> None:
         self.output = output
         self.run_id = run_id
@@ -107,6 +109,7 @@ class Run(AuditedLogs):
         self._session = RunSession(output, run_id, spark)
         self._cluster = cluster
         self._declared_by = declared_by or DeclaredBy()
+        self._formats = formats
         self._logs: tuple[SparkSession, Logs] | None = None
         self._stored = show_job.StoredRun(output, run_id)
         summary = self._stored.read_summary()
@@ -333,6 +336,7 @@ class Run(AuditedLogs):
         """Returns the records in a finding's ranges. A warning names the ranges that are gone or not exact.
 
         The columns are `topic`, `partition`, `offset`, `timestamp`, `key`, `value`, `headers`, `effect` and `is_exact`.
+        If the settings have a schema for the values, it adds `decoded_value` and `decode_error`.
         For the missing sends of a producer, it returns the rows of its source whose ids are still not in the topic.
 
         Args:
@@ -340,13 +344,13 @@ class Run(AuditedLogs):
             inputs: A copy with payloads. By default, the records come from the copy or cluster that was audited.
             bootstrap_servers: A running cluster, instead of inputs.
             command_config: Its `client.properties`.
-            conf: For a producer with a `query` or a schema, the settings of the audit, if this run was opened later.
+            conf: The settings of the audit, if this run was opened later. They have the schemas, and a `query`.
             settings: Further settings for the connection, such as `cluster.map_address`.
 
         Raises:
             UsageError: The finding has no records that can be read, or the source is not that of the run.
         """
-        from pipeline.repair import records, sends
+        from pipeline.repair import decoded_values, records, sends
 
         self._check_is_stored()
         tables = RunTables(self.output, self.run_id)
@@ -367,7 +371,11 @@ class Run(AuditedLogs):
         ) as (source, frame_session):
             if not is_about_sends:
                 shares = records.plan_shares(tables, finding, source, self.summary["cluster_id"])
-                return records.to_record_frame(self._session.start(), shares)
+                return decoded_values.add_decoded_values(
+                    records.to_record_frame(self._session.start(), shares),
+                    {span.topic for span in finding.ranges},
+                    source.gate.records.formats or self._formats,
+                )
             producers = sends.list_producers(self.summary, finding)
             has_table = any(entry.sent and entry.sent.file is None for entry in producers)
             spark = frame_session or self._session.start(with_delta=has_table)
@@ -631,7 +639,12 @@ def run_audit[RunT: "Run"](
     result = audit_job.execute(config, running=spark)
     cluster = None if config.redact else config.cluster
     return kind(
-        resolve_place(config.output), result.run_id, spark, cluster=cluster, declared_by=declared_by
+        resolve_place(config.output),
+        result.run_id,
+        spark,
+        cluster=cluster,
+        declared_by=declared_by,
+        formats=config.gate.records.formats,
     )
 
 
