@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from pipeline.bronze.inputs.plan import UNKNOWN_CLUSTER
 from pipeline.model.errors import UnknownCluster
+from pipeline.model.finding import INFO, Finding
 from pipeline.model.summary import get_audit_time_ms, parse_summary
 from pipeline.run.verdict import rejudge
 from pipeline.run.verdict.main_judgement import read_main_findings, restore_summary
@@ -17,7 +18,7 @@ from pipeline.storage.tables.stored import read_runs_ahead
 from schemas import gold
 
 Row = dict[str, Any]
-PRESENT = ("open", "suppressed")
+PRESENT = ("open", "note", "suppressed")
 """The published statuses of the findings that the newest run still has."""
 
 
@@ -101,10 +102,17 @@ def _follow_findings(tables: RunTables, series: Sequence[Row]) -> list[Row]:
             if row["status"] in PRESENT:
                 row.update(status="not_seen", run_id=run_id)
         for finding in read_main_findings(tables.open_other(run_id), parse_summary(run["summary"])):
-            status = "open" if finding.status == "new" else finding.status
+            status = _choose_status(finding)
             rows[finding.finding_id] = finding.to_row(run_id) | {
                 "status": status,
                 "first_seen_ms": rows.get(finding.finding_id, {}).get("first_seen_ms", audited_ms),
                 "ended_ms": audited_ms if status in gold.ENDED else None,
             }
     return list(rows.values())
+
+
+def _choose_status(finding: Finding) -> str:
+    """A note is no problem, so a query for open findings must not return it."""
+    if finding.status not in gold.CURRENT:
+        return finding.status
+    return "note" if finding.severity == INFO else "open"

@@ -42,7 +42,7 @@ class Brevity(IntEnum):
     NO_ROUTINE = auto()
     """Without the lines that say that all went as usual. The limits of the previous run share one line."""
     SHORT = auto()
-    """Without the reasons for what the kind of copy cannot show, and without what repeats the table."""
+    """Without what repeats the table."""
     NO_REMARKS = auto()
     """The minor remarks on how transactions are used share one line."""
     BARE = auto()
@@ -155,7 +155,7 @@ def _needs_declaration(summary: Summary, finding: Finding) -> bool:
 
 
 def _list_partial(summary: Summary, brevity: Brevity) -> list[Line]:
-    if brevity < Brevity.SHORT:
+    if brevity is Brevity.DETAILS:
         texts = run_text.list_partly_checked(summary, with_noun=True)
     else:
         texts = run_text.summarise_partly_checked(summary, _REQUESTED)

@@ -22,8 +22,10 @@ def test_runs_of_earlier_releases(tmp_path, release):
     output = unpack(tmp_path, release)
     publication = read_publication(output, None)
     statuses = {row["finding_id"]: row["status"] for row in publication.findings}
+    notes = {row["finding_id"] for row in publication.findings if row["severity"] == "info"}
     for finding_id, status in read_statuses(output, "wednesday").items():
-        assert statuses[finding_id] == status.replace("new", "open")
+        is_note = status in ("new", "open") and finding_id in notes
+        assert statuses[finding_id] == ("note" if is_note else status.replace("new", "open"))
     assert all(row["first_seen_ms"] for row in publication.findings)
 
 
@@ -41,6 +43,16 @@ def test_unpublished_nights_give_the_times(tmp_path):
         "c": ("not_seen", 1, None),
         "d": ("suppressed", 2, None),
     }
+
+
+def test_a_note_is_not_published_as_open(tmp_path):
+    notes = {"severity": "info"}
+    store_night(tmp_path, 1, {"a": "new", "b": "new", "c": "new"}, columns=notes)
+    store_night(tmp_path, 2, {"a": "open", "b": "resolved"}, columns=notes)
+    statuses = {
+        row["topic"]: row["status"] for row in read_publication(str(tmp_path), None).findings
+    }
+    assert statuses == {"a": "note", "b": "resolved", "c": "not_seen"}
 
 
 def test_only_an_empty_night_takes_the_cluster_of_its_output(tmp_path):

@@ -84,3 +84,12 @@ def test_the_details_and_a_night_without_its_predecessor_name_the_limits(
     show_second_night, changes
 ):
     assert "older history" in " ".join(show_second_night(**changes).split())
+
+
+def test_what_the_kind_of_input_cannot_show_takes_one_line_without_details():
+    codes = ("damaged_log", "replica_divergence", "visibility")
+    night = make_night(1, extents=dict.fromkeys(codes, Extent.WITH_EXCEPTIONS))
+    for code in codes:
+        night["detectors"][code] = f"checked everything except the files of {code}"
+    assert list_labels(render_screen(night)).count("Partial") == 1
+    assert list_labels(render_screen(night, with_details=True)).count("Partial") == len(codes)

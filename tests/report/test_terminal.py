@@ -79,7 +79,9 @@ def test_only_details_wait_for_a_request(with_details: bool) -> None:
     labels = ["Unchecked", "Changed", "Suppress", "Partial", "Partial", "Not run", "Read"]
     details = ["Size", "Threshold", "Findings", "Run", "Version", "Report"]
     assert list_labels(text) == labels + (details if with_details else ["Report", "Next"])
-    assert re.findall(r"(?m)^Partial +Detector (\w+)", text) == ["half", "most"]
+    explained = re.findall(r"(?m)^Partial +Detector (\w+)", text)
+    assert explained == (["half", "most"] if with_details else ["half"])
+    assert ("Checked only in part: most" in text) != with_details
     assert re.findall(r"(?m)^Not run +(\w+)", text) == ["idle" if with_details else "1"]
     assert {"77", "88"} <= set(text.split())
     assert (RUN_ID in text) == with_details
