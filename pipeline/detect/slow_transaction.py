@@ -440,7 +440,7 @@ def _describe_timed_out(
         title += f", {effect} {format_count(count, 'record')} ({where})"
         fault += f"read_committed consumers will never see {format_count(count, 'record')} of {them}: {ranges}."
         if application.framework is Framework.FLINK:
-            fault += " If a Flink job was restored later from a checkpoint that includes them, they are lost."
+            fault += " If the application was restored later from a checkpoint that includes them, they are lost."
     elif not parts:
         fault += "The copy holds none of the records."
     fault = " ".join([fault.rstrip(), *_explain_doubt(parts)])

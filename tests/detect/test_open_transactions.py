@@ -115,9 +115,8 @@ def test_a_timeout_names_application_records_and_place(findings_after_timeout):
     finding = findings_after_timeout["timed_out"]
     assert all(name in finding["title"] for name in ("sink", "Flink", "orders-0"))
     assert find_numbers(finding["title"])[-3:] == ["1", "0", "0"]
-    assert finding["explanation"].count("Flink") >= 2, (
-        "it names the application, and warns of a restore"
-    )
+    assert "looks like Flink, a guess" in finding["explanation"]
+    assert "If the application was restored later from a checkpoint" in finding["explanation"]
 
 
 def _find_pin(transaction=(), config=None, **log):

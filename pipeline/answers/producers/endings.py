@@ -187,8 +187,8 @@ def describe_timeout_effect(application: IdentifiedApplication) -> Iterator[Fact
     """Says what an application does about records that a timeout aborted, if that is known."""
     if application.framework is Framework.FLINK:
         text = (
-            "If this is a Flink job that was later restored from a checkpoint that includes these records, they "
-            "are lost."
+            "If the application commits with checkpoints, and was later restored from one that includes these "
+            "records, they are lost."
         )
         yield Fact("Effect", text, "lost_by_flink")
     elif application.framework.is_streams and not application.is_guess:

@@ -90,9 +90,8 @@ def describe_unfinished(copy: CopyTables, transaction: Row) -> str:
         text += f" {LEFT_BEHIND}"
     elif is_flink(copy, transaction):
         text += (
-            " If this is a Flink job and it is down, restore it from its checkpoint before the deadline. An "
-            "abort loses the "
-            "records that the checkpoint includes."
+            " If the application commits with checkpoints and is down, restore it from its checkpoint before the "
+            "deadline. An abort loses the records that the checkpoint includes."
         )
     return text
 
@@ -119,8 +118,8 @@ def _advise(copy: CopyTables, row: Row, finding: Finding | None) -> list[Part]:
             return [step._replace(kind="end_left_behind") for step in left_behind.list_steps()]
         if is_flink(copy, row):
             text = (
-                f"Do not abort {subject} by hand. If it belongs to a Flink job, it ends with the job's next "
-                "checkpoint. Check that the job runs and completes its checkpoints."
+                f"Do not abort {subject} by hand. If its application commits with checkpoints, it ends with the "
+                "next one. Check that the application runs and completes its checkpoints."
             )
             return [Step(text, kind="restore_job")]
         if end := copy.early_ends.get(row["producer_id"]):

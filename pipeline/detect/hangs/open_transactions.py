@@ -92,8 +92,8 @@ ENDS_WITH_LATER = "The marker of the later transaction will end it."
 MAY_HAVE_ENDED = "have ended in a part of the log that is damaged or missing"
 MAY_BE_ACTIVE = "still be active"
 RESTORE = (
-    "The transactional id looks like that of a Flink job. If the job is down, first restore the job from "
-    "its checkpoint. If the checkpoint includes these records, an abort loses them."
+    "If the application commits with checkpoints and is down, first restore it from its checkpoint. "
+    "If the checkpoint includes these records, an abort loses them."
 )
 
 
