@@ -47,8 +47,8 @@ _CAUSES = {
     "shows which ones.",
     SendCause.LEFT_SOURCE: "An earlier run saw these rows wait. The source has since deleted them, and the topic has "
     "got too few records without a row to hold them.",
-    SendCause.MAYBE_SAME_ID: "Their acknowledged offsets hold other records. Earlier rows have the same ids, and have "
-    "arrived.",
+    SendCause.MAYBE_SAME_ID: "Other records have got their acknowledged offsets. Earlier rows have the same ids, and "
+    "are not known to be lost.",
     SendCause.SHARED_OFFSET: "A later send was acknowledged with the same offset as each of them. These offsets have "
     "been removed since, so nothing shows which of the two they held.",
     SendCause.UNDATED: "Nothing shows that they were sent before the copy.",

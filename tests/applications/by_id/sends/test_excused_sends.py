@@ -27,6 +27,11 @@ def nights(spark, tmp_path_factory):
     purged = Sender(broker, "purged", OUTBOX).send("a").drop("x", "y", "z")
     export = Sender(broker, "export", OUTBOX).send("a", "b")
     shared = Sender(broker, "shared").send("a", "b").lose_tail("a").send("c")
+    shared_and_cut = Sender(broker, "shared_and_cut").send("a").expire().send("b")
+    shared_and_cut.lose_tail("a").send("c")
+    shared_and_gone = Sender(broker, "shared_and_gone").send("a", "b").lose_tail("a").send("c")
+    shared_and_gone.expire().send("d")
+    sent_again = Sender(broker, "sent_again").lose_tail("a").send("b", "a").expire().send("c")
     reused = Sender(broker, "reused").send("a").lose_tail("x").send("b")
     reused.expire().send("c")
     drill = Sender(broker, "drill")
@@ -58,6 +63,9 @@ def nights(spark, tmp_path_factory):
             purged,
             export,
             shared,
+            shared_and_cut,
+            shared_and_gone,
+            sent_again,
             reused,
             drill,
             ahead,
@@ -111,6 +119,23 @@ def test_an_earlier_row_with_the_same_id_does_not_hide_a_lost_one(nights):
         ["maybe_same_id"],
     )
     assert "shared" in {doubt.get("group_id") for doubt in first.run.summary["doubts"]}
+
+
+@pytest.mark.parametrize(
+    ("name", "counts"),
+    [
+        ("shared_and_cut", {"arrived": 2, "missing": 1, "unchecked": 1}),
+        ("shared_and_gone", {"arrived": 1, "missing": 1, "unchecked": 3}),
+    ],
+)
+def test_nor_does_an_earlier_row_whose_record_was_removed(nights, name, counts):
+    first = nights[0]
+    assert (first.list_faults(name), first.list_causes(name)) == ([("lost?", 1)], ["maybe_same_id"])
+    assert first.count(name) == counts
+
+
+def test_a_lost_send_that_was_sent_again_is_excused_with_its_last_row(nights):
+    assert nights[0].list_faults("sent_again") == []
 
 
 def test_a_removed_offset_excuses_only_one_of_the_sends_that_were_acknowledged_with_it(nights):

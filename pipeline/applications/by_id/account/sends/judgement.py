@@ -36,6 +36,7 @@ class _Evidence(NamedTuple):
 
     Attributes:
         is_told: Its source says that its rows were sent.
+        may_share_ids: Its offsets can show that two rows with one id are two events.
         has_matched: This run or an earlier one has found one of its sends.
         has_doubtful_times: The times of its source are wrong, or have no zone.
     """
@@ -44,6 +45,7 @@ class _Evidence(NamedTuple):
     is_told: bool
     has_matched: bool
     may_lack_copies: bool
+    may_share_ids: bool
     has_wrong_offsets: bool
     has_doubtful_times: bool
     has_undecoded: bool
@@ -148,6 +150,14 @@ _HAS_LATER_CLAIM = """first(hash_high) OVER (
     PARTITION BY reader, log, offset, if(offset IS NULL, hash_high, 0) ORDER BY sent_ms DESC, line DESC, hash_high
 ) != hash_high"""
 """A later send without a record was acknowledged with the same offset."""
+_HAS_LOST_ITS_OFFSET = f"({_IS_DISPLACED} OR {_IS_OFFSET_GONE} AND has_later_claim) IS TRUE"
+_OF_ID = f"PARTITION BY {', '.join(OWN_ID)}"
+_IS_LAST_ROW = f"count(*) OVER ({_OF_ID} ORDER BY sent_ms DESC, line DESC) = 1"
+_EXCUSES = SendState.CONFIRMED, SendState.MAYBE_REMOVED, SendState.BEFORE_TOPIC
+_IS_OTHER_EVENT = f"""may_share_ids AND has_lost_its_offset AND {_IS_LAST_ROW}
+    AND rank > {_RANKS[SendState.BEFORE_TOPIC]}
+    AND min(rank) OVER ({_OF_ID}) IN {tuple(_RANKS[state] for state in _EXCUSES)}"""
+"""What excuses an earlier row does not excuse the last one with its id, if another send has got the offset of that."""
 
 
 def judge_missing(
@@ -174,19 +184,24 @@ def judge_missing(
     has_offsets = any(case.match.has_offsets for case in cases)
     rows = (
         (_add_holders(rows, joined) if has_offsets else _add_no_holders(rows))
-        .where(f"copies = 0 OR {_IS_DISPLACED}")
         .selectExpr(
             "*",
             f"{_HAS_LATER_CLAIM if has_offsets else 'false'} AS has_later_claim",
             f"{_IS_BEFORE_CUT} AS is_before_cut",
             f"{_IS_DUE} AS is_due",
         )
-        .selectExpr("*", f"{_IS_UNDATED} AS is_undated")
+        .selectExpr(
+            "*", f"{_IS_UNDATED} AS is_undated", f"{_HAS_LOST_ITS_OFFSET} AS has_lost_its_offset"
+        )
+        .where("copies = 0 OR has_lost_its_offset")
     )
     ranks = " ".join(f"WHEN {sql} THEN {_RANKS[state]}" for state, sql in _CONDITIONS.items())
+    rows = rows.selectExpr("*", f"CASE {ranks} END AS rank").selectExpr(
+        "*", f"{_IS_OTHER_EVENT if has_offsets else 'false'} AS is_other_event"
+    )
     # Of several acknowledged rows with one id, the one that proves least decides.
-    sends = rows.groupBy(OWN_ID).agg(
-        F.expr(f"min(CASE {ranks} END) AS rank"),
+    sends = rows.groupBy(*OWN_ID, "is_other_event").agg(
+        F.expr(f"min(if(is_other_event, {_RANKS[SendState.MAYBE_SAME_ID]}, rank)) AS rank"),
         F.expr("any(is_before_cut) AS is_before_cut"),
         F.expr(f"min(struct({LOCATOR} AS locator, line, {_CAUSE} AS cause)) AS first"),
     )
@@ -209,6 +224,7 @@ def _gather_evidence(case: Case, all_logs: PipelineLogs) -> _Evidence:
         is_told="outcome" in match.entry.sent.columns or match.entry.sent.before is not None,
         has_matched=match.count("matched") > 0 or has_ever_matched(earlier),
         may_lack_copies=match.may_lack_copies,
+        may_share_ids=match.may_share_ids,
         has_wrong_offsets=match.has_wrong_offsets,
         has_doubtful_times=moments.has_wrong_times or not match.source.has_time_zone,
         has_undecoded=match.records.undecoded is not None,
@@ -269,9 +285,7 @@ def _select_rows(joined: JoinedRows, cases: Sequence[Case], evidence: DataFrame)
     )
     if not any(case.match.may_lack_copies for case in cases):
         return rows
-    of_id = f"PARTITION BY {', '.join(OWN_ID)} ORDER BY sent_ms DESC, line DESC"
-    rows = rows.selectExpr("*", f"count(*) OVER ({of_id}) - 1 AS later_rows")
-    return rows.where("copies = 0 OR later_rows = 0")
+    return rows.selectExpr("*", f"{_IS_LAST_ROW} AS is_last").where("copies = 0 OR is_last")
 
 
 def _find_backlogs(joined: JoinedRows, evidence: DataFrame) -> DataFrame:

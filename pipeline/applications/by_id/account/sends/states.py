@@ -9,7 +9,7 @@ class SendState(StrEnum):
     """`judgement.py` has the conditions. Of several rows with one id, the state that comes first here counts."""
 
     MAYBE_SAME_ID = "maybe_same_id"
-    """Its id has a record, but that of an earlier row. Its own offset holds another send."""
+    """An earlier row with its id has a record or an excuse. But another send has got its own offset."""
     PENDING = "pending"
     """It is too new for the copy, in an open transaction, or above the high watermark of a running broker."""
     BEYOND_END = "beyond_end"

@@ -118,9 +118,13 @@ class SendMatch:
         return "offset" in self.entry.sent.columns
 
     @property
-    def may_lack_copies(self) -> bool:
+    def may_share_ids(self) -> bool:
         """Whether offsets can show that one of several events with the same id is missing."""
-        return self.has_offsets and not self.entry.deduplicates and self.count("lacking_copies") > 0
+        return self.has_offsets and not self.entry.deduplicates
+
+    @property
+    def may_lack_copies(self) -> bool:
+        return self.may_share_ids and self.count("lacking_copies") > 0
 
     @property
     def has_shared_ids(self) -> bool:
