@@ -12,7 +12,8 @@ from pipeline.model.text import format_count, format_utc
 from pipeline.repair.sends import read_instance
 from pipeline.repair.trace.logs import FoundRecord, select_committed, select_unknown
 from pipeline.repair.trace.places import describe_uncommitted, has_gaps
-from pipeline.repair.trace.search import Send, Sightings, SourceRows, Sources
+from pipeline.repair.trace.search import Sightings, Sources
+from pipeline.repair.trace.sent_rows import Send, SourceRows
 from pipeline.replay.next_marker import OPEN, UNKNOWN
 from pipeline.report.words import MAX_NAMED, Row, join_some
 from pipeline.settings.applications import DeclaredApplication

@@ -7,19 +7,17 @@ from functools import cached_property, reduce
 from operator import or_
 from typing import NamedTuple
 
-from pyspark.sql import Column, SparkSession
+from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
 
 from pipeline.answers.copy_tables import CopyTables
-from pipeline.applications.by_id.obstacles import NotComparable
 from pipeline.applications.by_id.read.payloads.formats import load_decoder
-from pipeline.applications.by_id.read.payloads.identity import hash_columns
-from pipeline.applications.by_id.read.sends.sources import hash_source, open_sends
 from pipeline.applications.by_id.read.tables import tables as lake
 from pipeline.model.errors import UsageError
 from pipeline.model.summary import Summary
 from pipeline.repair.sources import AuditedLog, open_readers
 from pipeline.repair.trace.exclusions import Exclusions, find_exclusions
+from pipeline.repair.trace.id_hashes import has_id
 from pipeline.repair.trace.logs import (
     MAX_COPIES,
     EventKey,
@@ -28,6 +26,7 @@ from pipeline.repair.trace.logs import (
     SearchedLog,
     search_logs,
 )
+from pipeline.repair.trace.sent_rows import SourceRows, search_files, search_table
 from pipeline.settings.applications import DeclaredApplication, EventId, read_stored_application
 from pipeline.settings.config import Config
 from pipeline.silver.record_reader import make_hash_key
@@ -36,7 +35,7 @@ from pipeline.storage.tables.run_tables import RunTables
 
 DEFAULT_IDENTITY = "key"
 _SOURCES_AT_ONCE = 4
-"""The driver reads a producer's file and plans its query, while the executors search the logs."""
+"""The driver reads the producers' files and plans their queries, while the executors search the logs."""
 
 
 @dataclass(frozen=True)
@@ -120,26 +119,6 @@ class TableRows(NamedTuple):
     problem: str = ""
 
 
-class Send(NamedTuple):
-    """A row of a producer's source. `OpenedSends` describes the fields."""
-
-    sent_ms: int | None
-    topic: str | None
-    partition: int | None
-    offset: int | None
-    outcome: str | None
-    line: int | None
-
-
-class SourceRows(NamedTuple):
-    """The rows that a producer's source has now for an id. `problem` says why they are not known."""
-
-    sends: Sequence[Send]
-    has_time_zone: bool = True
-    version: int | None = None
-    problem: str = ""
-
-
 class Sightings(NamedTuple):
     """All that was found of an id. `tables`, `sent` and `exclusions` are by the `key` of a declaration."""
 
@@ -174,12 +153,13 @@ def search(
     opened = [
         log._replace(fields=fields) for log in sources.open_logs(replicas, sources.identities)
     ]
+    with_file = [entry for entry in sources.declarations if entry.sent and entry.sent.file]
+    with_table = [entry for entry in sources.declarations if entry.sent and not entry.sent.file]
     with JobThreads(_SOURCES_AT_ONCE) as pool:
-        sends = {
-            entry.key: pool.submit(_search_sends, spark, entry, wanted)
-            for entry in sources.declarations
-            if entry.producer
-        }
+        sends = [
+            pool.submit(search_files, spark, with_file, wanted),
+            *(pool.submit(search_table, spark, entry, wanted) for entry in with_table),
+        ]
         logs = search_logs(spark, opened, offset_counts, wanted)
     for log in logs:
         if len(log.records) > MAX_COPIES:
@@ -187,41 +167,14 @@ def search(
                 f"more than {MAX_COPIES:,} records of {log.topic}-{log.partition} have this id, so it does not "
                 f"identify one event. {'Look in another field' if fields else 'Set by to a unique id'}."
             )
-    found = Sightings(wanted, logs, {}, {key: rows.result() for key, rows in sends.items()}, {})
+    sent = {key: rows for part in sends for key, rows in part.result().items()}
+    found = Sightings(wanted, logs, {}, sent, {})
     exclusions = {
         entry.key: find_exclusions(spark, entry, found.list_records(sources.list_inputs(entry)))
         for entry in sources.declarations
         if not entry.producer
     }
     return found._replace(tables=dict(_search_tables(spark, sources, found)), exclusions=exclusions)
-
-
-def _has_id(identity: str, wanted: EventKey, hash_key: bytes) -> Column:
-    """Compares hashes, so that a column equals an id exactly where it does for the audit."""
-    if len(wanted) != len(identity.split(",")):
-        return F.lit(False)
-    ((high, low, _),) = hash_columns(
-        [[part] for part in wanted], identity, hash_key
-    ).values.tolist()
-    has_form = F.lit(low).isin(F.col("hash_low"), F.col("hash_written"))
-    return (F.col("hash_high") == F.lit(high)) & has_form
-
-
-def _search_sends(spark: SparkSession, entry: DeclaredApplication, wanted: EventKey) -> SourceRows:
-    assert entry.sent
-    assert entry.by
-    hash_key = make_hash_key()
-    try:
-        source = open_sends(spark, entry)
-        with lake.explain_failure(entry.sent.location):
-            hashed = hash_source(source, entry, hash_key)
-            rows = hashed.where(F.col("is_of_output") & _has_id(entry.by.output, wanted, hash_key))
-            first = rows.select(*Send._fields).orderBy("sent_ms", "line").take(MAX_COPIES)
-    except (lake.WrongTable, NotComparable) as error:
-        return SourceRows((), problem=str(error))
-    return SourceRows(
-        list(map(Send._make, first)), source.facts.has_time_zone, source.facts.version
-    )
 
 
 def _search_tables(
@@ -247,7 +200,7 @@ def _count_by_id(
         table._replace(rows=table.rows.select(table.rows.columns[: by.input.count(",") + 1]))
         for table in opened
     ]
-    is_wanted = _has_id(by.input, wanted, hash_key) & F.col("remark").isNull()
+    is_wanted = has_id(wanted, hash_key) & F.col("remark").isNull()
     with lake.explain_failure(lake.name_together(opened)):
         return lake.hash_rows(ids, hash_key).where(is_wanted).count()
 

@@ -6,7 +6,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from pipeline.applications.by_id.read.parcels import Batches, unpack_parcels
+from pipeline.applications.by_id.read.parcels import Batches
 from pipeline.applications.by_id.read.payloads.field_hashes import FIELD_HASHES, hash_field_columns
 from pipeline.applications.by_id.read.payloads.identity import HASH_COLUMNS, Written, hash_columns
 from pipeline.applications.by_id.read.sends.file_values import ACKNOWLEDGED
@@ -64,10 +64,6 @@ class SendHasher(NamedTuple):
                 if name in batch.schema.names:
                     sends = sends.append_column(name, batch[name])
             yield sends
-
-    def read_parcels(self, batches: Batches) -> Batches:
-        """Does the same for `OpenedSends.parcels`."""
-        return self.read_rows(unpack_parcels(batches))
 
     def _hash_ids(self, batch: pa.RecordBatch) -> dict[str, pa.Array]:
         ids = [batch[name].to_pylist() for name in self.id_columns]

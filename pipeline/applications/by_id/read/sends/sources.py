@@ -67,12 +67,10 @@ class OpenedSends(NamedTuple):
         rows: `sent_ms`, `topic`, `partition`, `offset`, `outcome` and `line`, as far as the source has them. The parts
             of the id are `id0`, `id1` and so on, and the fields of `same` begin with `field0`. The struct `row` is the
             user's own row.
-        parcels: For a file, the same as `rows`, without `row`. They are faster to read.
     """
 
     rows: DataFrame
     facts: SourceFacts
-    parcels: DataFrame | None = None
 
 
 def open_sends(spark: SparkSession, entry: DeclaredApplication) -> OpenedSends:
@@ -93,7 +91,7 @@ def _open_file(spark: SparkSession, file: SendsFile) -> OpenedSends:
     parcels, unpinned = send_parcels(spark, file.read_parcels(reader=0))
     own_row = F.struct(*(F.col(column).alias(name) for name, column in file.columns.items()))
     rows = unpack_rows(parcels, file.schema).withColumn("row", own_row)
-    return OpenedSends(rows, describe_file(file, is_pinned=not unpinned), parcels)
+    return OpenedSends(rows, describe_file(file, is_pinned=not unpinned))
 
 
 def _open_table(
@@ -133,11 +131,3 @@ def hash_sends(rows: DataFrame, entry: DeclaredApplication, hash_key: bytes) -> 
         if name in rows.columns:
             schema = schema.add(name, rows.schema[name].dataType)
     return rows.mapInArrow(SendHasher.for_producer(entry, hash_key).read_rows, schema)
-
-
-def hash_source(source: OpenedSends, entry: DeclaredApplication, hash_key: bytes) -> DataFrame:
-    """Returns rows of `SEND`."""
-    hasher = SendHasher.for_producer(entry, hash_key)
-    if source.parcels is None:
-        return source.rows.drop("row").mapInArrow(hasher.read_rows, from_arrow_schema(SEND))
-    return source.parcels.mapInArrow(hasher.read_parcels, from_arrow_schema(SEND))
