@@ -32,6 +32,8 @@ def nights(spark, tmp_path_factory):
     shared_and_gone = Sender(broker, "shared_and_gone").send("a", "b").lose_tail("a").send("c")
     shared_and_gone.expire().send("d")
     sent_again = Sender(broker, "sent_again").lose_tail("a").send("b", "a").expire().send("c")
+    respelled = Sender(broker, "respelled").send("a", "b").lose_tail("a").send("c")
+    respelled.rows[0]["id"] = "A"
     reused = Sender(broker, "reused").send("a").lose_tail("x").send("b")
     reused.expire().send("c")
     drill = Sender(broker, "drill")
@@ -66,6 +68,7 @@ def nights(spark, tmp_path_factory):
             shared_and_cut,
             shared_and_gone,
             sent_again,
+            respelled,
             reused,
             drill,
             ahead,
@@ -136,6 +139,12 @@ def test_nor_does_an_earlier_row_whose_record_was_removed(nights, name, counts):
 
 def test_a_lost_send_that_was_sent_again_is_excused_with_its_last_row(nights):
     assert nights[0].list_faults("sent_again") == []
+
+
+def test_a_send_is_not_proven_lost_if_its_offset_has_its_id_in_another_spelling(nights):
+    first = nights[0]
+    assert first.list_faults("respelled") == [("lost?", 1)]
+    assert first.list_causes("respelled") == ["maybe_other_spelling"]
 
 
 def test_a_removed_offset_excuses_only_one_of_the_sends_that_were_acknowledged_with_it(nights):

@@ -130,7 +130,8 @@ _CONDITIONS = {
     # The rows after the last one that has arrived may wait for their relay. With a backlog, much older ones may too.
     SendState.WAITING: f"""{_IS_OUTBOX_ROW} AND NOT has_alike
         AND sent_ms >= if(has_backlog, {NEVER}, last_arrived_ms)""",
-    SendState.MAYBE_OTHER_SPELLING: "aborted_copies = 0 AND (has_alike OR holds_unlisted)",
+    SendState.MAYBE_OTHER_SPELLING: """aborted_copies = 0
+        AND (has_alike OR holds_unlisted OR holder_high = hash_high)""",
     SendState.LOST: "true",
 }
 """The SQL for each state of a row. The first one that is true applies."""
