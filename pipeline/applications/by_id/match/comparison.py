@@ -423,6 +423,7 @@ def _form_runs(ranges: DataFrame) -> DataFrame:
     of_fault = f"{of_log}, fate, field, is_exact, remark"
     lengths = f"sum(last_offset - first_offset + 1) OVER ({of_fault} ORDER BY first_offset)"
     run_key = F.expr(f"struct(last_offset - {lengths}, is_exact, remark)")
+    is_early_stand_in = F.expr(f"fate = '{InputFate.BEFORE_START}' AND NOT is_exact").alias("early")
     figures = (
         "min(first_offset) AS first_offset",
         "max(last_offset) AS last_offset",
@@ -433,7 +434,7 @@ def _form_runs(ranges: DataFrame) -> DataFrame:
     return (
         ranges.withColumn("fate", F.expr(fate))
         .withColumn("run", F.when(F.col("fate").isin(*map(str, _IN_RUNS)), run_key))
-        .groupBy(*log, "fate", "field", "run")
+        .groupBy(*log, "fate", "field", "run", is_early_stand_in)
         .agg(*map(F.expr, figures))
         .filter("record_count > 0")
         .replace(OFFSETS, ComparisonSign.UNDECODED.value, ["fate"])

@@ -15,8 +15,8 @@ pytestmark = pytest.mark.slow
 class Relay(Pipeline):
     """Has one input and one output partition, and one record in each batch."""
 
-    def __init__(self, broker, name):
-        super().__init__(broker, name, "plain", starts="earliest")
+    def __init__(self, broker, name, starts="earliest"):
+        super().__init__(broker, name, "plain", starts=starts)
         self.input, self.output = self.inputs[0], self.outputs[0]
 
     def receive(self, *ids):
@@ -330,11 +330,14 @@ def twin_nights(spark, tmp_path_factory):
     cut.expire(cut.input).relay("bcdefghijklm")
     waiting = Relay(broker, "waiting").relay("abcdefghijklm")
     thinned = Relay(broker, "thinned").relay("abcdefghijklm").receive("m").commit()
+    first_twin = Relay(broker, "first_twin", "first_output").relay("abcdefghijklm")
+    first_twin.receive("a").commit()
+    late = Relay(broker, "late", "first_output").receive(*"az").relay("bcdefghijklma")
     broker.now_ms += 3 * MAX_DELAY_MS
     cut.relay("nop").write("o")
     broker.now_ms += 3 * MAX_DELAY_MS
     waiting.receive("m").commit()
-    first = Night(spark, root, [cut, waiting, thinned])
+    first = Night(spark, root, [cut, waiting, thinned, first_twin, late])
 
     waiting.expire(waiting.input).relay("n")
     thinned.clean(thinned.input, 13).relay("n")
@@ -354,6 +357,16 @@ def test_the_output_of_an_older_record_does_not_end_the_wait_of_its_twin(twin_ni
     finding = twin_nights[1].findings["waiting"]["lost"]
     assert (finding["record_count"], finding["certainty"]) == (1, "consistent_with")
     assert [record[2] for record in finding["records"]] == [13]
+
+
+def test_the_first_record_is_not_assumed_to_lack_the_output_of_its_twin(twin_nights):
+    assert not twin_nights[0].findings["first_twin"]
+    assert twin_nights[0].list_obstacles("first_twin") == {"ambiguous"}
+
+
+def test_it_may_lack_it_if_another_record_shows_a_later_start(twin_nights):
+    assert not twin_nights[0].findings["late"]
+    assert not twin_nights[0].list_obstacles("late")
 
 
 def test_the_cleaner_does_not_repair_the_loss_of_a_twin(twin_nights):

@@ -273,12 +273,9 @@ class PipelineJudgement:
     def decide(self) -> None:
         """Raises `NotComparable` if the table has rows that this input cannot have given."""
         self._unproven = set(self._list_unproven())
-        # A stand-in before the start may stand for a later record, which is then lost.
-        may_hide_loss = not self.windows.timeline.is_output_cut and any(
-            not total.is_exact for total in self._totals[InputFate.BEFORE_START]
-        )
-        if (self.count(InputFate.AMBIGUOUS) or may_hide_loss) and self.has_shared_ids:
+        if self.count(InputFate.AMBIGUOUS) and self.has_shared_ids:
             self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
+        self._note_early_stand_ins()
         self._note_older_repeats()
         self.doubt = self.doubt or self.fields.doubt
         for fate in RecordFault:
@@ -289,6 +286,24 @@ class PipelineJudgement:
             if fate in with_stand_ins:
                 totals = self._totals[candidates]
                 self.proven += [ProvenPart(total, _ALL, is_exact=False) for total in totals]
+
+    def _note_early_stand_ins(self) -> None:
+        """A stand-in before the start may stand for a later record with its id, which is then lost."""
+        early = self._totals[InputFate.BEFORE_START]
+        stand_ins = [total for total in early if not total.is_exact]
+        if not stand_ins or self.windows.timeline.is_output_cut:
+            return
+        if self.has_shared_ids:
+            self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
+        elif len(stand_ins) == len(early):
+            # No other record shows that the pipeline has begun after the start of its input.
+            first = min(stand_ins)
+            self._note(
+                DeliveryObstacle.AMBIGUOUS,
+                f"offset {first.first_offset} of {first.topic}-{first.partition} has the id of another input record, "
+                "and one of them has no output. That is a loss, unless the application began after this offset. If "
+                "it began at the start of its input, declare starts: earliest",
+            )
 
     def _note_older_repeats(self) -> None:
         totals = self._totals[ComparisonSign.OLDER_REPEAT]
