@@ -32,8 +32,8 @@ def nights(spark, tmp_path_factory):
     shared_and_gone = Sender(broker, "shared_and_gone").send("a", "b").lose_tail("a").send("c")
     shared_and_gone.expire().send("d")
     sent_again = Sender(broker, "sent_again").lose_tail("a").send("b", "a").expire().send("c")
-    respelled = Sender(broker, "respelled").send("a", "b").lose_tail("a").send("c")
-    respelled.rows[0]["id"] = "A"
+    respelled = Sender(broker, "respelled").send("b", "a").lose_tail("a").send("c")
+    respelled.rows[1]["id"] = "A"
     reused = Sender(broker, "reused").send("a").lose_tail("x").send("b")
     reused.expire().send("c")
     drill = Sender(broker, "drill")
