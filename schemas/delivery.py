@@ -434,6 +434,12 @@ DELIVERY = Table(
         Column("first_awaited_offset", "long", "With `by`, the first of them.", True),
         Column("last_awaited_offset", "long", "The last of them.", True),
         _count("partly_awaited", "Those of them whose id has outputs, but too few."),
+        Column(
+            "shared_end_offset",
+            "long",
+            "Where the input ended in the last run that saw two input records with one id. Null if no run has.",
+            True,
+        ),
         _count(
             "excused",
             "At most so many records in `compared_ranges` had no output, because it may have been removed.",

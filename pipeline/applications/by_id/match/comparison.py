@@ -70,6 +70,7 @@ _COUNTS_OF_ID = {
 _COUNTS_OF_ALIKE_IDS = {
     "stray_outputs": "is_target AND in_source + in_aborted = 0",
     "stray_inputs": f"{_IS_INPUT} AND in_target < greatest(least, 1) * in_source",
+    "shared_inputs": f"{_IS_INPUT} AND in_source > 1 AND hash_high IS NOT NULL",
 }
 """Ids with the same `hash_high` differ at most in their spelling."""
 _PASSED = "(earlier_inputs + due_inputs - passed_repeats)"
@@ -151,6 +152,7 @@ _IS_EXACT = f"""CASE fate
   WHEN '{RecordFault.REPEATED}' THEN {_IS_EXACT_REPEAT}
   WHEN '{ComparisonSign.COMPACTED_REPEAT}' THEN {_IS_EXACT_REPEAT}
   WHEN '{RecordFault.ABORTED}' THEN {_IS_EXACT_ABORTED}
+  WHEN '{RecordFault.UNEXPECTED}' THEN shared_inputs = 0
   WHEN '{InputFate.REPAIRED}' THEN decided_outputs < in_target
   ELSE fate NOT IN {_CANDIDATES} END"""
 _REMARK = f"""CASE fate

@@ -333,11 +333,20 @@ def twin_nights(spark, tmp_path_factory):
     first_twin = Relay(broker, "first_twin", "first_output").relay("abcdefghijklm")
     first_twin.receive("a").commit()
     late = Relay(broker, "late", "first_output").receive(*"az").relay("bcdefghijklma")
+    after_cut = Relay(broker, "after_cut").relay("ab")
+    after_cut.expire(after_cut.output)
+    respelled = Relay(broker, "respelled").relay("abcdefghijklmm").write("M").relay("n")
     broker.now_ms += 3 * MAX_DELAY_MS
     cut.relay("nop").write("o")
+    after_cut.relay("c")
+    broker.now_ms += 3 * MAX_DELAY_MS
+    after_cut.relay("d")
+    broker.now_ms += 3 * MAX_DELAY_MS
+    after_cut.relay("efghijklmn").receive("n").commit()
+    respelled.relay("o")
     broker.now_ms += 3 * MAX_DELAY_MS
     waiting.receive("m").commit()
-    first = Night(spark, root, [cut, waiting, thinned, first_twin, late])
+    first = Night(spark, root, [cut, waiting, thinned, first_twin, late, after_cut, respelled])
 
     waiting.expire(waiting.input).relay("n")
     thinned.clean(thinned.input, 13).relay("n")
@@ -367,6 +376,39 @@ def test_the_first_record_is_not_assumed_to_lack_the_output_of_its_twin(twin_nig
 def test_it_may_lack_it_if_another_record_shows_a_later_start(twin_nights):
     assert not twin_nights[0].findings["late"]
     assert not twin_nights[0].list_obstacles("late")
+
+
+def test_the_loss_of_a_twin_is_proven_if_both_are_newer_than_the_cut_of_the_output(twin_nights):
+    assert describe_loss(twin_nights[0], "after_cut") == (1, [13, 14])
+
+
+def test_a_respelled_output_of_twins_is_not_called_unexpected(twin_nights):
+    assert not twin_nights[0].findings["respelled"]
+    assert twin_nights[0].list_obstacles("respelled") == {"ambiguous"}
+
+
+class Loader(Pipeline):
+    """Writes a table by id. The first two records of its first partition have one id."""
+
+    def identify(self, record):
+        topic, partition, offset = record
+        return str((topic, partition, 0 if (partition, offset) == (0, 1) else offset))
+
+
+def test_the_row_of_a_deleted_twin_proves_no_repeat_but_a_later_row_does(spark, tmp_path):
+    broker = Broker(random.Random(0))
+    loader = Loader(broker, "loader", "ids").run(count=10)
+    broker.now_ms += 3 * MAX_DELAY_MS
+    first = Night(spark, tmp_path, [loader])
+    assert not first.findings["loader"]
+    assert not first.list_obstacles("loader")
+
+    broker.log_starts[loader.inputs[0]] = 1
+    loader.run(lambda records: records + records[:1])
+    broker.now_ms += 3 * MAX_DELAY_MS
+    second = Night(spark, tmp_path, [loader])
+    assert second.findings["loader"]["repeated"]["records"] == [("loader-in", 0, 11)]
+    assert second.list_obstacles("loader") == {"ambiguous"}
 
 
 def test_the_cleaner_does_not_repair_the_loss_of_a_twin(twin_nights):

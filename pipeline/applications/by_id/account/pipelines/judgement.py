@@ -50,6 +50,10 @@ _SHARED_IDS = (
     "several input records have the same id, so a difference at the edge of the copy proves nothing. "
     "Set by to a unique event id"
 )
+_RESPELLED_SURPLUS = (
+    "several input records have the same id, and it has too many outputs, of which some spell it in another way. "
+    "Nothing shows which of them are too many. Set by to a unique event id"
+)
 
 
 class PipelineJudgement:
@@ -275,6 +279,8 @@ class PipelineJudgement:
         self._unproven = set(self._list_unproven())
         if self.count(InputFate.AMBIGUOUS) and self.has_shared_ids:
             self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
+        if self._entry.compares_ids and self.has_stand_ins(RecordFault.UNEXPECTED):
+            self._note(DeliveryObstacle.AMBIGUOUS, _RESPELLED_SURPLUS)
         self._note_early_stand_ins()
         self._note_older_repeats()
         self.doubt = self.doubt or self.fields.doubt
@@ -594,6 +600,8 @@ class PipelineJudgement:
         windows = self.windows
         log = self._logs[total.key]
         if total.fate == RecordFault.UNEXPECTED:
+            if not total.is_exact:
+                return range(0)
             return windows.timeline.find_explained_outputs(
                 log, margin_ms=max(self._entry.max_delay, 1)
             )
@@ -601,15 +609,39 @@ class PipelineJudgement:
             self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
             return range(0)
         if total.fate == RecordFault.REPEATED:
-            # An input that is not in the copy may have had the id twice too.
-            return (
-                range(0)
-                if all(row.is_output for row in self._totals[RecordFault.REPEATED])
-                else _ALL
-            )
+            return self._limit_repeat(total)
         if not total.is_exact:
             return _ALL if self._are_candidates_proven else range(0)
         return self._limit_loss(total)
+
+    def find_shared_end(self, log: Log) -> int:
+        """Returns the offset below which an input is known to hold records that may share their ids."""
+        if self.count(ComparisonSign.SHARED_ID):
+            return log.end
+        earlier = self._earlier.inputs.get(log.key)
+        return (earlier and earlier.shared_end_offset) or 0
+
+    def _limit_repeat(self, total: Total) -> range:
+        """An input that is not in the copy may have had the id too.
+
+        In a topic, the offset of an output shows whether it is that old (`older_below`). The rows of a table do not.
+        """
+        if all(row.is_output for row in self._totals[RecordFault.REPEATED]):
+            return range(0)
+        entry, inputs = self._entry, self.windows.inputs
+        is_cut = any(log.deleted_below for log in inputs)
+        may_be_right = entry.tables and entry.compares_ids and not entry.deduplicates and is_cut
+        if not may_be_right or entry.delivery == "at_least_once":
+            return _ALL
+        shared_end = self.find_shared_end(self._logs[total.key])
+        if total.first_offset < shared_end:
+            self._note(
+                DeliveryObstacle.AMBIGUOUS,
+                f"its table has too many rows with the id of offset {total.first_offset} of {total.topic}-"
+                f"{total.partition}. But some input records share an id, so a row may be that of a record which "
+                "retention has deleted. Check the rows before you delete any, and set by to a unique event id",
+            )
+        return _ALL[shared_end:]
 
     @cached_property
     def _are_candidates_proven(self) -> bool:
@@ -639,8 +671,19 @@ class PipelineJudgement:
         windows = self.windows
         if total.fate == RecordFault.LOST:
             return not total.is_exact and (
-                windows.timeline.is_output_cut or bool(self._totals[InputFate.BEFORE_START])
+                any(map(self._may_be_before_cut, self._totals[FaultCandidate.LOST]))
+                or bool(self._totals[InputFate.BEFORE_START])
             )
         if not self.has_shared_ids:
             return False
         return bool(windows.absent) or any(log.start or not log.is_final for log in windows.inputs)
+
+    def _may_be_before_cut(self, total: Total) -> bool:
+        """Whether the output of one of these input records may have been removed."""
+        window = self._inputs[total.key]
+        if not window.needs_first_output:
+            return total.first_offset < window.uncut_from
+        first_delivered = self.find_first_row(total.key)
+        if first_delivered is None:
+            return True
+        return total.first_offset < max(window.uncut_from, first_delivered)
