@@ -435,7 +435,7 @@ DELIVERY = Table(
         Column("last_awaited_offset", "long", "The last of them.", True),
         _count("partly_awaited", "Those of them whose id has outputs, but too few."),
         Column(
-            "shared_end_offset",
+            "shared_ids_end_offset",
             "long",
             "Where the input ended in the last run that saw two input records with one id. Null if no run has.",
             True,

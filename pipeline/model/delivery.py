@@ -126,7 +126,7 @@ class Delivery(NamedTuple):
     first_awaited_offset: int | None = None
     last_awaited_offset: int | None = None
     partly_awaited_count: int | None = None
-    shared_end_offset: int | None = None
+    shared_ids_end_offset: int | None = None
     excused_count: int | None = None
     excused_end_offset: int | None = None
     candidate_count: int | None = None

@@ -614,12 +614,12 @@ class PipelineJudgement:
             return _ALL if self._are_candidates_proven else range(0)
         return self._limit_loss(total)
 
-    def find_shared_end(self, log: Log) -> int:
+    def find_shared_ids_end(self, log: Log) -> int:
         """Returns the offset below which an input is known to hold records that may share their ids."""
         if self.count(ComparisonSign.SHARED_ID):
             return log.end
         earlier = self._earlier.inputs.get(log.key)
-        return (earlier and earlier.shared_end_offset) or 0
+        return (earlier and earlier.shared_ids_end_offset) or 0
 
     def _limit_repeat(self, total: Total) -> range:
         """An input that is not in the copy may have had the id too.
@@ -633,7 +633,7 @@ class PipelineJudgement:
         may_be_right = entry.tables and entry.compares_ids and not entry.deduplicates and is_cut
         if not may_be_right or entry.delivery == "at_least_once":
             return _ALL
-        shared_end = self.find_shared_end(self._logs[total.key])
+        shared_end = self.find_shared_ids_end(self._logs[total.key])
         if total.first_offset < shared_end:
             self._note(
                 DeliveryObstacle.AMBIGUOUS,

@@ -307,7 +307,7 @@ def _add_counts(
         dropped_count=judgement.count(InputFate.DROPPED, log.key),
         pending_count=judgement.count(InputFate.PENDING, log.key),
         has_shared_ids=judgement.has_shared_ids,
-        shared_end_offset=judgement.find_shared_end(log) or None,
+        shared_ids_end_offset=judgement.find_shared_ids_end(log) or None,
         unchecked_count=unchecked,
     )
 
