@@ -388,16 +388,19 @@ def test_a_respelled_output_of_twins_is_not_called_unexpected(twin_nights):
 
 
 class Loader(Pipeline):
-    """Writes a table by id. The first two records of its first partition have one id."""
+    """Writes a table by id. The records at the two `twins` have one id."""
+
+    def __init__(self, broker, name, *twins):
+        super().__init__(broker, name, "ids", starts="earliest")
+        self.twins = twins
 
     def identify(self, record):
-        topic, partition, offset = record
-        return str((topic, partition, 0 if (partition, offset) == (0, 1) else offset))
+        return "twin" if record[1:] in self.twins else str(record)
 
 
 def test_the_row_of_a_deleted_twin_proves_no_repeat_but_a_later_row_does(spark, tmp_path):
     broker = Broker(random.Random(0))
-    loader = Loader(broker, "loader", "ids").run(count=10)
+    loader = Loader(broker, "loader", (0, 0), (0, 1)).run(count=10)
     broker.now_ms += 3 * MAX_DELAY_MS
     first = Night(spark, tmp_path, [loader])
     assert not first.findings["loader"]
@@ -409,6 +412,20 @@ def test_the_row_of_a_deleted_twin_proves_no_repeat_but_a_later_row_does(spark, 
     second = Night(spark, tmp_path, [loader])
     assert second.findings["loader"]["repeated"]["records"] == [("loader-in", 0, 11)]
     assert second.list_obstacles("loader") == {"ambiguous"}
+
+
+def test_the_row_of_a_deleted_twin_does_not_repair_the_loss_of_the_other(spark, tmp_path):
+    broker = Broker(random.Random(0))
+    loader = Loader(broker, "loader", (0, 5), (1, 0))
+    loader.run(lambda records: [own for own in records if own[1:] != (0, 5)], count=10)
+    broker.now_ms += 3 * MAX_DELAY_MS
+    assert Night(spark, tmp_path, [loader]).findings["loader"]["lost"]["record_count"] == 1
+
+    broker.log_starts[loader.inputs[1]] = 1
+    loader.run()
+    broker.now_ms += 3 * MAX_DELAY_MS
+    finding = Night(spark, tmp_path, [loader]).findings["loader"]["lost"]
+    assert (finding["status"], finding["record_count"]) == ("open", 1)
 
 
 def test_the_cleaner_does_not_repair_the_loss_of_a_twin(twin_nights):

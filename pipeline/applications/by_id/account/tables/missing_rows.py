@@ -5,6 +5,7 @@
     lost        A comparison has found that these records lack their rows.
     held        The table has rows here, or the comparison has decided these offsets.
     earlier     An earlier run has found them missing. They keep the cause that it gave them.
+    stand_in    They stand for the lost ones among several records with one id, of which some have left Kafka.
     record      They have left Kafka, but each offset of this topic has been a record.
     restart     A job that may drop records has skipped them with a new checkpoint.
     seen        Earlier runs have decided them, so each record had arrived unless it is in `earlier`.
@@ -25,7 +26,7 @@ from pipeline.applications.by_id.account import ranges
 from pipeline.applications.by_id.account.overlay import Zone, make_zones, overlay
 from pipeline.applications.by_id.account.pipelines.judgement import PipelineJudgement
 from pipeline.applications.by_id.account.tables.table_zones import TableZones, divide_log
-from pipeline.applications.by_id.fates import InputFate, RecordFault
+from pipeline.applications.by_id.fates import FaultCandidate, InputFate, RecordFault
 from pipeline.applications.by_id.match.comparison import compare
 from pipeline.applications.by_id.match.upserts.upserts import list_outdated
 from pipeline.applications.by_id.read.tables.former_topics import NO_END
@@ -52,7 +53,7 @@ from schemas import silver
 from schemas.delivery import DELIVERY_RANGE, DeliveryObstacle, MissingCause
 
 _RANGE = ["topic", "partition", "first_offset", "last_offset"]
-_IS_MISSING = "lost OR (NOT held AND (earlier OR record OR restart))"
+_IS_MISSING = "lost OR stand_in OR (NOT held AND (earlier OR record OR restart))"
 _IS_TENTATIVE = f"(lost AND lost_note.cause != '{MissingCause.NEVER_ARRIVED}')"
 """A record outside the copy may explain the missing row."""
 _IS_OWED = f"(allows_deletes OR NOT {_IS_TENTATIVE})"
@@ -231,6 +232,7 @@ class _Explanation:
             "lost": lost.select(*_RANGE, note),
             "held": held,
             "earlier": missing.select(*_RANGE, note),
+            "stand_in": self._select_unconfirmed(earlier),
             "aborted": earlier.where("effect = 'aborted'").select(_RANGE),
             "restart": restart,
             "allows_deletes": self._everything if self._entry.deletes == "allowed" else {},
@@ -242,6 +244,22 @@ class _Explanation:
             self._forgotten = self._get_zone(lambda zones: zones.seen)
             self._layers["seen"] = {}
 
+    def _select_unconfirmed(self, earlier: DataFrame) -> DataFrame | Zone:
+        """The row of a candidate that retention has deleted would pass for the missing one, and end its loss."""
+        rows = self._windows.earlier.inputs.values()
+        if not (self._entry.compares_ids and any(row.candidate_count for row in rows)):
+            return {}
+        if not self._has_left_input(earlier.where(F.col("effect") == FaultCandidate.LOST.value)):
+            return {}
+        return earlier.where("effect = 'lost' AND NOT is_exact").select(_RANGE)
+
+    def _has_left_input(self, spans: DataFrame) -> bool:
+        starts = {log.key: log.start for log in self._windows.inputs}
+        firsts = spans.groupBy("topic", "partition").min("first_offset")
+        return any(
+            first < starts[Partition(topic, number)] for topic, number, first in firsts.collect()
+        )
+
     def _may_repeat_lost_ids(self, earlier: DataFrame) -> bool:
         """Whether a lost record has left the copy. Its duplicate then takes its place, and had no row either."""
         with_losses = {
@@ -249,13 +267,9 @@ class _Explanation:
         }
         if not (self._entry.deduplicates and with_losses):
             return False
-        starts = {log.key: log.start for log in self._windows.inputs}
-        if with_losses - starts.keys() or self._windows.formers:
+        if with_losses - {log.key for log in self._windows.inputs} or self._windows.formers:
             return True
-        firsts = earlier.where("effect = 'lost'").groupBy("topic", "partition").min("first_offset")
-        return any(
-            first < starts[Partition(topic, number)] for topic, number, first in firsts.collect()
-        )
+        return self._has_left_input(earlier.where("effect = 'lost'"))
 
     def _compare_once_pending(self) -> DataFrame:
         """Compares the table with the batches that the earlier run has stored."""
