@@ -331,7 +331,7 @@ def twin_nights(spark, tmp_path_factory):
     waiting = Relay(broker, "waiting").relay("abcdefghijklm")
     thinned = Relay(broker, "thinned").relay("abcdefghijklm").receive("m").commit()
     first_twin = Relay(broker, "first_twin", "first_output").relay("abcdefghijklm")
-    first_twin.receive("a").commit()
+    first_twin.receive("a").commit().clean(first_twin.output)
     late = Relay(broker, "late", "first_output").receive(*"az").relay("bcdefghijklma")
     after_cut = Relay(broker, "after_cut").relay("ab")
     after_cut.expire(after_cut.output)

@@ -167,6 +167,12 @@ class PipelineJudgement:
             for log in self.windows.inputs
         )
 
+    def _count_removed_outputs(self) -> int:
+        return sum(
+            log.first_readable + sum(self.count_in_output(sign, log.key) for sign in HOLE_SIGNS)
+            for log in self.windows.outputs
+        )
+
     def count_in_output(self, fate: Fate, key: Partition) -> int:
         return sum(total.record_count for total in self._of_outputs[fate, key])
 
@@ -297,7 +303,7 @@ class PipelineJudgement:
         """A stand-in before the start may stand for a later record with its id, which is then lost."""
         early = self._totals[InputFate.BEFORE_START]
         stand_ins = [total for total in early if not total.is_exact]
-        if not stand_ins or self.windows.timeline.is_output_cut:
+        if not stand_ins or self._count_removed_outputs():
             return
         if self.has_shared_ids:
             self._note(DeliveryObstacle.AMBIGUOUS, _SHARED_IDS)
