@@ -70,7 +70,7 @@ PIPELINES = [
         "abca",
         "ca",
         {"started_by": 4},
-        "before_start ~2, due 4, maybe_lost ~0-0, maybe_lost ~3-3, shared_id 1",
+        "before_start 1, before_start ~1, due 4, maybe_lost ~0-0, maybe_lost ~3-3, shared_id 1",
     ),
     ("abc", "b", {"bounds": (0, 1)}, "due 3"),
     (
