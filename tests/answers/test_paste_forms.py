@@ -246,6 +246,15 @@ def test_the_answer_says_what_the_text_leaves_open(output, text, kind):
     assert kind in list_codes(*answer_text(copies, read_paste(text)))
 
 
+@pytest.mark.parametrize("is_long", [False, True])
+def test_a_long_text_is_announced(output, tmp_path, monkeypatch, capsys, is_long):
+    text = plain(LOG)
+    (tmp_path / "log").write_text(text)
+    monkeypatch.setattr(cli, "_LONG_TEXT", len(text) // 2 if is_long else 2 * len(text))
+    cli.run(["show", "--from", str(tmp_path / "log"), "--output", output])
+    assert ("searching a long text" in capsys.readouterr().err) == is_long
+
+
 def test_a_ticket_alone_is_answered_but_not_its_number(output, capsys):
     assert cli.run(["show", "KAFKA-17507", "--output", output]) == 0
     assert "explain KAFKA-17507" in capsys.readouterr().out

@@ -1,10 +1,12 @@
 """`make test-full` runs only what a commit still needs. The parts are stand-ins here, and the clone is a real one."""
 
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 
 from pipeline.model.installation import ROOT
+from tests import conftest
 from tests.support.parts import COVERED, PARTS, is_covered
 from tests.support.release_gate import CI, Gate, GateError, check
 
@@ -138,6 +140,19 @@ def test_a_part_covers_the_helpers_of_its_tests():
     assert is_covered("broker-mirrors", "tests/broker/conftest.py")
     assert not is_covered("stores", "tests/broker/conftest.py")
     assert not is_covered("stores", "docs/examples/eos-test/test_orders.py")
+
+
+@pytest.mark.parametrize(("outcome", "has_passed"), [("passed", True), ("skipped", False)])
+def test_a_part_whose_tests_were_all_skipped_does_not_pass(outcome, has_passed):
+    reporter = SimpleNamespace(stats={outcome: ["a test"]})
+    config = SimpleNamespace(
+        getoption={"part": "nights"}.get,
+        option=SimpleNamespace(collectonly=False),
+        pluginmanager=SimpleNamespace(get_plugin={"terminalreporter": reporter}.get),
+    )
+    session = SimpleNamespace(config=config, exitstatus=pytest.ExitCode.OK)
+    conftest.pytest_sessionfinish(session)
+    assert (session.exitstatus == pytest.ExitCode.OK) == has_passed
 
 
 def test_an_unknown_part_is_refused(clone):
