@@ -51,8 +51,8 @@ _SHARED_IDS = (
     "Set by to a unique event id"
 )
 _RESPELLED_SURPLUS = (
-    "several input records have the same id, and it has too many outputs, of which some spell it in another way. "
-    "Nothing shows which of them are too many. Set by to a unique event id"
+    "several input records share an id, and the output has that id too often, in more than one spelling. "
+    "Nothing shows which output is the extra one. Set by to a unique event id"
 )
 
 
